@@ -53,9 +53,9 @@ fn field(line: &str, name: &str) -> Option<String> {
 }
 
 /// Starts a node, and returns it with the address of its S3 listener.
-fn start_node(folder: &Path) -> (Child, String) {
+fn start_node(folder: &Path, disk_key: Option<&Path>) -> (Child, String) {
     let mut node = Command::new(node_program());
-    node.arg("start");
+    node.arg("start").envs(disk_key.map(|file| ("ASPEN_DISK_KEY_FILE", file)));
     node.args(["--http-port", "0", "--s3-port", "0", "--data-dir"]).arg(folder);
     let mut child = node.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(child.stderr.take().unwrap()).lines();
@@ -71,8 +71,12 @@ fn start_node(folder: &Path) -> (Child, String) {
 
 impl Server {
     pub(crate) fn ours() -> Self {
+        Self::with_disk_key(None)
+    }
+
+    fn with_disk_key(file: Option<&Path>) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let (child, url) = start_node(folder.path());
+        let (child, url) = start_node(folder.path(), file);
         while !folder.path().join("cluster-ticket.txt").exists() {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -88,7 +92,7 @@ impl Server {
     /// Kills our node and starts it again.
     fn restart(&mut self) {
         self.child.kill().and_then(|()| self.child.wait()).unwrap();
-        let (child, url) = start_node(self.folder.path());
+        let (child, url) = start_node(self.folder.path(), None);
         (self.child, self.bucket) = (child, bucket(&url));
     }
 
@@ -197,12 +201,28 @@ impl Server {
 }
 
 fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
-    let (base, base_name) = if is_put && bytes <= SMALL {
+    let base = if is_put && bytes <= SMALL {
         (Server::seaweed(), "SeaweedFS")
     } else {
         (Server::s3s_fs(), "s3s-fs")
     };
-    let ours = Server::ours();
+    compare(plan, Server::ours(), base, bytes, is_put)
+}
+
+/// Large objects on a node that encrypts its disk, beside one that does not.
+fn measure_encrypted(plan: &Plan, is_put: bool) -> Outcome {
+    let keys = tempfile::tempdir().unwrap();
+    let ours = Server::with_disk_key(Some(&keys.path().join("disk.key")));
+    compare(plan, ours, (Server::ours(), "a plain disk"), LARGE, is_put)
+}
+
+fn compare(
+    plan: &Plan,
+    ours: Server,
+    (base, base_name): (Server, &'static str),
+    bytes: usize,
+    is_put: bool,
+) -> Outcome {
     [&ours, &base].into_iter().for_each(Server::make_bucket);
     // Reads need the objects.
     if !is_put {
@@ -236,6 +256,14 @@ pub(crate) fn get_small(plan: &Plan) -> Outcome {
 
 pub(crate) fn put_large(plan: &Plan) -> Outcome {
     measure(plan, LARGE, true)
+}
+
+pub(crate) fn put_encrypted(plan: &Plan) -> Outcome {
+    measure_encrypted(plan, true)
+}
+
+pub(crate) fn get_encrypted(plan: &Plan) -> Outcome {
+    measure_encrypted(plan, false)
 }
 
 pub(crate) fn get_large(plan: &Plan) -> Outcome {

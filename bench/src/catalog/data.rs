@@ -40,6 +40,20 @@ pub(super) const FILES: &[Measurement] = &[
         run: Run::Code(objects::get_large),
     },
     Measurement {
+        name: "s3-put-encrypted",
+        about: "16 clients store objects of 64 MiB on an encrypted disk",
+        goal: Goal::RatioAtLeast(0.85),
+        needs: &["node"],
+        run: Run::Code(objects::put_encrypted),
+    },
+    Measurement {
+        name: "s3-get-encrypted",
+        about: "16 clients read objects of 64 MiB from an encrypted disk",
+        goal: Goal::RatioAtLeast(0.85),
+        needs: &["node"],
+        run: Run::Code(objects::get_encrypted),
+    },
+    Measurement {
         name: "s3-million",
         about: "disk for 1,000,000 objects of 1 KiB; a tenth of them in short rounds",
         goal: Goal::RatioAtMost(1.95),

@@ -191,8 +191,11 @@ fn read(path: &Path, flags: OFlags) -> Result<Option<SecretText>, TicketFileErro
     if !is_private(&found) && !is_left() {
         return Err(unsafe_file());
     }
-    let mut text = String::new();
-    file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(io)?;
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES).read_to_end(&mut bytes).map_err(io)?;
+    // The first token of secrets may be in an encrypted data folder.
+    let bytes = net_disk::encryption::decode(path, bytes).map_err(io)?;
+    let text = io::read_to_string(&bytes[..]).map_err(io)?;
     Ok(Some(SecretText::new(text)))
 }
 

@@ -14,6 +14,7 @@ mod discovery;
 mod follow;
 mod leader_probe;
 pub mod limits;
+mod node_key;
 mod pages;
 mod peers;
 mod quotas;
@@ -34,6 +35,7 @@ pub use dev_ticket::{
     TicketFileError, dev_ticket_path, is_private, read_secret_file, read_ticket_file, ticket_from,
 };
 pub use discovery::{find_members, lookup_key};
+pub use node_key::read_node_key;
 pub use pages::Pages;
 pub use renewal::Renewal;
 pub use token_file::{TokenFileError, token_from};

@@ -126,7 +126,8 @@ pub enum TlsError {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+    aspen_part::encryption::read(path)
+        .map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }
 
 fn invalid_pem(path: &Path) -> impl FnOnce(pem::Error) -> TlsError {

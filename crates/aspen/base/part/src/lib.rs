@@ -18,6 +18,7 @@ pub use aspen_auth::has_ended;
 pub use aspen_table::AnyStore;
 pub use era::{ERA, QUIET, released};
 pub use net_crypto::write_private;
+pub use net_disk::encryption;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_capacity};
 pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};

@@ -97,8 +97,11 @@ pub struct Site {
     pub others: Others,
     /// The node in the mesh.
     pub mesh: MeshNode,
-    /// The data folder. Each system has a folder of its own in it.
+    /// The data folder. Each system has a folder of its own in it. It may be encrypted, so write the data of
+    /// users there only with [`encryption::write`](crate::encryption::write).
     pub folder: PathBuf,
+    /// The folder for plain files that other programs read. It may be empty after a restart.
+    pub cache_folder: PathBuf,
     /// The node in its cluster.
     pub member: Arc<dyn Member>,
     /// Signs with the node's key.

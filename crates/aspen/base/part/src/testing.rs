@@ -87,6 +87,7 @@ pub async fn site(
         others: Others::default(),
         mesh,
         folder: folder.as_ref().to_owned(),
+        cache_folder: folder.as_ref().to_owned(),
         member: Arc::new(SingleNode),
         sign: Arc::new(move |domain, statement| {
             let _kept = (&storage, &folder);

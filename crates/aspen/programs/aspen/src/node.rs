@@ -7,10 +7,12 @@
 
 mod address;
 mod auth;
+mod cache_folder;
 mod certificates;
 mod cluster_identity;
 mod cluster_settings;
 mod dev;
+mod disk_key;
 mod health;
 pub(crate) mod host;
 pub(crate) mod http;
@@ -86,7 +88,11 @@ pub(crate) fn entries() -> Vec<Entry> {
             ended(on_one_thread(recover::run(parsed(&matches))))
         });
     let listed = [dev, init, join, start.examples(START_EXAMPLES)];
-    listed.map(|entry| entry.section(Section::Nodes)).into_iter().chain([recover]).collect()
+    listed
+        .map(|entry| entry.section(Section::Nodes))
+        .into_iter()
+        .chain([disk_key::entry(), recover])
+        .collect()
 }
 
 fn parsed<T: FromArgMatches>(matches: &ArgMatches) -> T {
@@ -218,6 +224,7 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     // SIGHUP asks for the certificates to be read again. The handler stays when this is dropped.
     drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
     let folder = settings.data_dir.clone();
+    disk_key::unlock(&folder, settings.disk_key.key_file.as_deref())?;
     superseded::check(&folder).await?;
     let parts = tokio::select! {
         biased;

@@ -168,10 +168,8 @@ impl Cluster {
     pub(crate) fn secrets_token(&self) -> Option<SecretText> {
         let Login { token, ticket_file, .. } = &self.inner.login;
         let of_node = || {
-            std::fs::read_to_string(
-                ticket_file.as_ref()?.with_file_name(aspen_secrets::ROOT_TOKEN_FILE),
-            )
-            .ok()
+            let file = ticket_file.as_ref()?.with_file_name(aspen_secrets::ROOT_TOKEN_FILE);
+            Some(aspen_client::read_secret_file(&file).ok()??.expose().to_owned())
         };
         let other = || {
             Some(SecretText::new(setting(None, "VAULT_TOKEN").or_else(of_node)?.trim().to_owned()))

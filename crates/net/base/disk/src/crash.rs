@@ -10,6 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use super::{Disk, DiskFile, DiskUsage};
+use crate::encryption::DataKeys;
 use net_types::{assert_may_wait, lock};
 
 const SECTOR: usize = 512;
@@ -37,6 +38,7 @@ struct Inner {
     calls: u64,
     syncs: u64,
     rng: u64,
+    keys: Option<Arc<DataKeys>>,
 }
 
 /// Files that survive [`CrashDisk::crash`] only as far as they were synced.
@@ -50,6 +52,13 @@ impl CrashDisk {
     /// An empty disk; `seed` decides what crashes keep.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(Inner { rng: seed | 1, ..Inner::default() })))
+    }
+
+    /// The same with encrypted files. Their salts are random, so only the contents repeat with the seed.
+    pub fn encrypted(seed: u64) -> io::Result<Self> {
+        let disk = Self::new(seed);
+        lock(&disk.0).keys = Some(Arc::new(DataKeys::random()?));
+        Ok(disk)
     }
 
     /// Sets how the calls from now on fail.
@@ -77,7 +86,9 @@ impl CrashDisk {
         let names = if next(&mut rng) & 1 == 0 { &inner.names } else { &inner.durable_names };
         let names = names.clone();
         inner.rng = rng;
-        let after = Inner { inodes, durable_names: names.clone(), names, rng, ..Inner::default() };
+        let keys = inner.keys.clone();
+        let durable_names = names.clone();
+        let after = Inner { inodes, names, durable_names, rng, keys, ..Inner::default() };
         Self(Arc::new(Mutex::new(after)))
     }
 
@@ -87,6 +98,20 @@ impl CrashDisk {
         let id = inner.names[name];
         change(&mut inner.inodes[id].current);
         inner.inodes[id].durable = inner.inodes[id].current.clone();
+    }
+
+    fn keys(&self) -> Option<Arc<DataKeys>> {
+        lock(&self.0).keys.clone()
+    }
+
+    fn create_plain(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
+        let mut inner = lock(&self.0);
+        inner.step()?;
+        let bytes = vec![0; len as usize];
+        inner.inodes.push(Inode { durable: bytes.clone(), current: bytes, unsynced: vec![] });
+        let id = inner.inodes.len() - 1;
+        inner.names.insert(name.into(), id);
+        Ok(Arc::new(CrashFile(self.clone(), id)))
     }
 }
 
@@ -136,18 +161,18 @@ impl Disk for CrashDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let id = lock(&self.0).id(name)?;
-        Ok(Arc::new(CrashFile(self.clone(), id)))
+        let file = Arc::new(CrashFile(self.clone(), lock(&self.0).id(name)?));
+        match self.keys() {
+            Some(keys) => keys.open(file),
+            None => Ok(file),
+        }
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let mut inner = lock(&self.0);
-        inner.step()?;
-        let bytes = vec![0; len as usize];
-        inner.inodes.push(Inode { durable: bytes.clone(), current: bytes, unsynced: vec![] });
-        let id = inner.inodes.len() - 1;
-        inner.names.insert(name.into(), id);
-        Ok(Arc::new(CrashFile(self.clone(), id)))
+        match self.keys() {
+            Some(keys) => keys.create(len, |len| self.create_plain(name, len)),
+            None => self.create_plain(name, len),
+        }
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

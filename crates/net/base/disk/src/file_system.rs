@@ -14,28 +14,33 @@ use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock, statvfs};
 use thiserror::Error;
 
 use super::{Disk, DiskFile, DiskUsage};
+use crate::encryption::{DataKeys, keys_for};
 
 const LOCK_NAME: &str = "lock";
 
 /// A folder of the file system. Files are created with mode 0600.
+///
+/// Below an [encrypted](crate::encryption) folder, its files are encrypted, and it opens only with the key.
 #[derive(Clone, Debug)]
 pub struct FsDisk {
     path: PathBuf,
+    keys: Option<Arc<DataKeys>>,
 }
 
 impl FsDisk {
     /// The folder at `path`, created with its parents if missing.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
+        let keys = keys_for(&path)?;
         fs::create_dir_all(&path)?;
-        Ok(Self { path })
+        Ok(Self { path, keys })
     }
 
     /// The folder at `path`, which must exist.
     pub fn existing(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         fs::metadata(&path)?;
-        Ok(Self { path })
+        Ok(Self { keys: keys_for(&path)?, path })
     }
 
     /// The folder's path.
@@ -80,18 +85,29 @@ impl Disk for FsDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(FsFile(options().open(self.path.join(name))?)))
+        let file = Arc::new(FsFile(options().open(self.path.join(name))?));
+        match &self.keys {
+            Some(keys) => keys.open(file),
+            None => Ok(file),
+        }
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
         assert_may_wait();
         let file = options().create(true).truncate(true).open(self.path.join(name))?;
-        if let Err(error) = reserve(&file, len) {
+        let allocate = |len| -> io::Result<Arc<dyn DiskFile>> {
+            reserve(&file, len)?;
+            Ok(Arc::new(FsFile(file)))
+        };
+        let created = match &self.keys {
+            Some(keys) => keys.create(len, allocate),
+            None => allocate(len),
+        };
+        if created.is_err() {
             // What was reserved until then would be missing elsewhere.
             let _ = self.remove(name);
-            return Err(error);
         }
-        Ok(Arc::new(FsFile(file)))
+        created
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

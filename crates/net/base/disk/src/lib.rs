@@ -3,9 +3,11 @@
 //! Invariants of every implementation: a write is durable once a later `sync_data` returns; before
 //! that a crash may keep any of its sectors of 512 bytes, each of them whole; `rename` replaces
 //! atomically and is durable once `sync_dir` returns. After a failed `sync_data` nothing is known
-//! about the file, so callers stop using it.
+//! about the file, so callers stop using it. Bytes that were never written have no defined value: they are
+//! zeros in a plain file, and noise in an [encrypted](encryption) one.
 
 pub mod crash;
+pub mod encryption;
 mod file_system;
 pub mod limits;
 mod memory;
@@ -67,7 +69,7 @@ pub trait Disk: Send + Sync + 'static {
     fn list(&self) -> io::Result<Vec<String>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// Creates or replaces a file of `len` zero bytes whose space is reserved.
+    /// Creates or replaces a file of `len` unwritten bytes whose space is reserved.
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>>;
     /// Renames a file, replacing `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
@@ -93,13 +95,22 @@ pub trait DiskFile: Send + Sync + fmt::Debug + 'static {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes all of `buf` at `offset`, growing the file if needed.
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
-    /// Cuts or grows the file with zero bytes.
+    /// Cuts the file, or grows it by unwritten bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns once everything written before is durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Gives back the space of the bytes from `offset` on, which are zeros that nothing will write. The length
+    /// Gives back the space of the bytes from `offset` on, which nothing has written or will write. The length
     /// stays. A disk may ignore it.
     fn release(&self, _offset: u64) -> io::Result<()> {
+        Ok(())
+    }
+    /// Has the file system allocate a range of unwritten bytes, so that later writes there change no metadata.
+    fn prepare(&self, offset: u64, len: usize) -> io::Result<()> {
+        self.write_at(&vec![0; len], offset)
+    }
+    /// Prepares the file for new contents. All its bytes count as unwritten afterwards. Call it before you
+    /// overwrite old contents: an encrypted file needs a new key for that.
+    fn recycle(&self) -> io::Result<()> {
         Ok(())
     }
 }

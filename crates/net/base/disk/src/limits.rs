@@ -29,6 +29,14 @@ pub const ROW_DISK_FACTOR: u64 = 3;
 pub const SMALL_TEAM_PARTS: u64 = 6;
 /// Teams leave one of so many parts of the space for files to administrators and to the cluster.
 pub const TEAM_RESERVE_PARTS: u64 = 10;
+/// The shortest key file, in bytes. No password hash slows down guesses, so the file must be random.
+pub const MIN_KEY_FILE_BYTES: usize = 32;
+/// The longest key file, in bytes.
+pub const MAX_KEY_FILE_BYTES: usize = 4 << 10;
+/// Data keys of an encrypted folder, of 32 bytes each. Each rotation adds one.
+pub const MAX_DATA_KEYS: usize = 4_096;
+/// Bytes that a write to an encrypted file copies at a time. They fit into the processor's cache.
+pub const ENCRYPTION_BUFFER_BYTES: usize = 256 << 10;
 
 // A reserve that is made again leaves enough free space to accept writes.
 const _: () = assert!(DISK_RESERVE_DIVISOR * DISK_RESERVE_PIECES > 2 * DISK_LOW_DIVISOR);

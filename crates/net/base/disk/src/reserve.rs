@@ -272,6 +272,14 @@ impl DiskFile for BackedFile {
     fn release(&self, offset: u64) -> io::Result<()> {
         self.file.release(offset)
     }
+
+    fn prepare(&self, offset: u64, len: usize) -> io::Result<()> {
+        self.backing.with_free_space(|| self.file.prepare(offset, len))
+    }
+
+    fn recycle(&self) -> io::Result<()> {
+        self.backing.with_free_space(|| self.file.recycle())
+    }
 }
 
 #[cfg(test)]

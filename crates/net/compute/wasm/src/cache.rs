@@ -18,7 +18,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use net_disk::DiskUsage;
+use net_disk::{DiskUsage, encryption};
 use rand_core::{OsRng, RngCore};
 use wasmtime::Engine;
 
@@ -63,7 +63,7 @@ impl Cache {
     pub(crate) fn get(&self, module: &[u8]) -> Option<Code> {
         let name = self.name(module);
         let path = self.folder.join(&name);
-        let mut file = fs::read(&path).ok()?;
+        let mut file = encryption::read(&path).ok()?;
         let (tag, code) = file.split_first_chunk::<32>()?;
         // Only `put` writes tags. Hashes compare in constant time.
         if self.tag(&name, code) != *tag {
@@ -137,7 +137,7 @@ fn private_folder(folder: &Path) -> io::Result<()> {
 
 /// Reads the key, or makes one. With a new key all older files fail their check.
 fn read_key(folder: &Path) -> io::Result<[u8; 32]> {
-    let read = || fs::read(folder.join(KEY)).ok().and_then(|key| key.try_into().ok());
+    let read = || encryption::read(&folder.join(KEY)).ok().and_then(|key| key.try_into().ok());
     if let Some(key) = read() {
         return Ok(key);
     }
@@ -150,12 +150,10 @@ fn read_key(folder: &Path) -> io::Result<[u8; 32]> {
 
 /// Writes a file that only its owner reads, whole or not at all.
 fn write_private(folder: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
+    let bytes = encryption::encode(folder, &parts.concat())?;
     let unfinished = folder.join(format!("{:016x}.{UNFINISHED}", OsRng.next_u64()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-    let written = parts
-        .iter()
-        .try_for_each(|part| file.write_all(part))
-        .and_then(|()| fs::rename(&unfinished, folder.join(name)));
+    let written = file.write_all(&bytes).and_then(|()| fs::rename(&unfinished, folder.join(name)));
     if written.is_err() {
         // What remains is removed with the oldest modules.
         let _ = fs::remove_file(&unfinished);

@@ -316,6 +316,10 @@ pub(crate) struct Start {
     /// twentieth of a smaller space]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_bytes)]
     pub(crate) blob_cache: Option<u64>,
+    /// Encrypt a new data folder with the key in this file, which is created if it is missing. Keep it on
+    /// another disk. Later starts need the flag only if the file has moved
+    #[arg(long, value_name = "FILE")]
+    pub(crate) disk_key_file: Option<PathBuf>,
     /// Compress new blobs on this node's disk with zstd [default: true]
     #[arg(long, num_args = 0..=1, default_missing_value = "true")]
     pub(crate) compress_blobs: Option<bool>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use net_commands::attach::parse_peer;
 use net_commands::paths::{Paths, read_lines, write_lines};
 use net_commands::stop_signals;
 use net_detect::LocationNames;
+use net_disk::{encryption, private_folder};
 use net_host::health::{Faults, HealthOptions};
 use net_host::questions::{self, Query};
 use net_host::{Host, HostOptions};
@@ -46,6 +48,8 @@ pub(crate) async fn run(
     let mut signals = stop_signals()?;
     let (_identity, mut run_file) = paths.claim_node()?;
     let folder = options.data_dir.clone().unwrap_or_else(|| paths.data_folder(&paths.identity));
+    open_encrypted(&folder, options.disk_key_file.clone().or_else(encryption::credential))
+        .map_err(|error| Failure::other(error.to_string()))?;
     let rebuild = restore::prepare(paths, &folder, &options.restore).await?;
     let node = bind(paths, options)?;
     let location = LocationNames { zone: options.zone.clone(), machine: options.machine.clone() };
@@ -105,6 +109,17 @@ pub(crate) async fn run(
     }
     node.shutdown().await;
     stopped
+}
+
+/// Unlocks an encrypted data folder. With a key file, it encrypts a new folder first.
+fn open_encrypted(folder: &Path, key_file: Option<PathBuf>) -> std::io::Result<()> {
+    match (encryption::status(folder)?, key_file) {
+        (Some(_), key_file) => encryption::unlock(folder, key_file.as_deref()),
+        (None, Some(key_file)) => {
+            private_folder(folder).and_then(|()| encryption::enable(folder, &key_file))
+        }
+        (None, None) => Ok(()),
+    }
 }
 
 /// How the node stores and runs things.

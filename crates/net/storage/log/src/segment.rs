@@ -83,7 +83,7 @@ impl Segment {
         // One large write would make Linux cache large folios, which slow down each later sync.
         let mut blocks = (from..to).step_by(BLOCK_BYTES as usize);
         // No record depends on these writes. The next sync reports a failed disk.
-        let _ = blocks.try_for_each(|at| file.write_at(&[0; BLOCK_BYTES as usize], at));
+        let _ = blocks.try_for_each(|at| file.prepare(at, BLOCK_BYTES as usize));
     }
 
     /// Closes the file, which is written no more. A process may have fewer open files than a log has segments.

@@ -198,7 +198,8 @@ proptest! {
     ) {
         let kind = if is_full { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
         let outcomes = Outcomes::default();
-        let disk = CrashDisk::new(seed);
+        let is_plain = seed.is_multiple_of(2);
+        let disk = if is_plain { CrashDisk::new(seed) } else { CrashDisk::encrypted(seed).unwrap() };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let log = open(&shared).unwrap();
         let mut model = Model::default();

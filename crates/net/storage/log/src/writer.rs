@@ -356,6 +356,7 @@ fn take_spare(disk: &dyn Disk, capacity: u64) -> io::Result<Option<Arc<dyn DiskF
     match disk.rename(SPARE_NAME, FRESH_NAME) {
         Ok(()) => {
             let file = disk.open(FRESH_NAME)?;
+            file.recycle()?;
             Ok((file.len()? >= capacity).then_some(file))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aspen_api::kv::Consistency;
 use aspen_listener::Tls;
-use aspen_part::{Site, write_private};
+use aspen_part::{Site, encryption};
 use aspen_secrets::{HostName, SignNodeCertificate};
 use net_types::Backoff;
 use tokio::signal::unix::{SignalKind, signal};
@@ -79,8 +79,9 @@ async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
     keys.changed().await;
     loop {
         let signed = site.others.ask(&request).await.map_err(|error| error.message);
-        let stored = signed
-            .and_then(|pem| write_private(&path, pem.expose()).map_err(|error| error.to_string()));
+        let stored = signed.and_then(|pem| {
+            encryption::write(&path, pem.expose().as_bytes()).map_err(|error| error.to_string())
+        });
         if let Err(why) = stored.and_then(|()| tls.reload().map_err(|error| error.to_string())) {
             failures += 1;
             if failures == QUIET_FAILURES {

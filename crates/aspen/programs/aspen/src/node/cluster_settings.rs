@@ -36,7 +36,7 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 29] = [
+pub(crate) const SHARED: [&str; 30] = [
     "auto-compaction",
     "blob-cache-mib",
     "compress-blobs",
@@ -44,6 +44,7 @@ pub(crate) const SHARED: [&str; 29] = [
     "dns-port",
     "election-timeout-max-ms",
     "election-timeout-min-ms",
+    "encrypt",
     "etcd-port",
     "failed-job-retention",
     "heartbeat-interval-ms",

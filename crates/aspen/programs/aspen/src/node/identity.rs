@@ -10,7 +10,7 @@
 //! ```
 //!
 //! All these files are readable by their owner alone. If others can read a secret, the node fixes the
-//! permissions before it uses the secret.
+//! permissions before it uses the secret. In an encrypted folder, `node_key` and `mesh_key` are encrypted.
 
 use std::fs::Permissions;
 use std::io::{self, ErrorKind};
@@ -19,9 +19,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use aspen_api::MemberId;
-use aspen_client::is_private;
+use aspen_client::{is_private, read_node_key};
 use aspen_mesh_secret_server::{MESH_KEY_FILE, key_text, read_secrets};
-use aspen_part::write_private;
+use aspen_part::{encryption, write_private};
+use data_encoding::HEXLOWER;
 use net_crypto::{EntityKeypair, KeyFileError, MeshSecret, MeshSecrets, SecretLines};
 use net_types::EntityId;
 use rand_core::{OsRng, RngCore};
@@ -73,7 +74,7 @@ pub(crate) struct Identity {
     pub(crate) is_forming: bool,
 }
 
-const KEY_FILE: &str = "node_key";
+pub(crate) const KEY_FILE: &str = "node_key";
 const ID_FILE: &str = "node_id";
 const SECRET_FILE: &str = MESH_KEY_FILE;
 const ADDRESS_FILE: &str = "address";
@@ -86,6 +87,16 @@ pub(crate) fn random() -> [u8; 32] {
     let mut bytes = [0; 32];
     OsRng.fill_bytes(&mut bytes);
     bytes
+}
+
+/// The key in a file of a data folder, which is created if it is missing.
+pub(crate) fn load_key(folder: &Path, name: &'static str) -> Result<EntityKeypair, IdentityError> {
+    let path = folder.join(name);
+    if has(folder, encryption::KEYRING)? && !has(folder, name)? {
+        write_secret(folder, name, &format!("{}\n", HEXLOWER.encode(&random())))?;
+    }
+    let found = read_node_key(&path)?.map_or_else(|| net_crypto::load_or_create(&path, random), Ok);
+    Ok(found?.keypair)
 }
 
 /// The number of a node that was given none: short enough to type, and different for each identity
@@ -120,7 +131,7 @@ impl Identity {
         } else if !has(folder, UNUSED_FILE)? {
             Self::ensure_started(folder)?;
         }
-        Ok(net_crypto::load_or_create(&folder.join(KEY_FILE), random)?.keypair)
+        load_key(folder, KEY_FILE)
     }
 
     /// Has the next start begin a cluster, in a folder in which no node has started.
@@ -200,7 +211,7 @@ impl Identity {
         let mut lines = SecretLines::new(key_text(&self.secrets.current));
         lines.first = Some(key_text(&first));
         self.secrets.first = first;
-        write(folder, SECRET_FILE, &lines.to_string())
+        write_secret(folder, SECRET_FILE, &lines.to_string())
     }
 
     /// Whether the node of a folder has ever required tokens.
@@ -256,12 +267,12 @@ fn mesh_secrets(folder: &Path, settings: &Settings) -> Result<MeshSecrets, Ident
     }
     let new = given.unwrap_or_else(|| MeshSecret::new(random()));
     let lines = SecretLines::new(key_text(&new));
-    write(folder, SECRET_FILE, &lines.to_string())?;
+    write_secret(folder, SECRET_FILE, &lines.to_string())?;
     read_secrets(&lines).ok_or_else(damaged)
 }
 
 fn read(folder: &Path, name: &'static str) -> Result<Option<String>, IdentityError> {
-    match std::fs::read_to_string(folder.join(name)) {
+    match encryption::read(&folder.join(name)).and_then(|bytes| io::read_to_string(&bytes[..])) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::File { name, source }),
@@ -300,6 +311,11 @@ fn remove(folder: &Path, name: &'static str) -> Result<(), IdentityError> {
         }
         _ => Ok(()),
     }
+}
+
+fn write_secret(folder: &Path, name: &'static str, text: &str) -> Result<(), IdentityError> {
+    let written = encryption::write(&folder.join(name), text.as_bytes());
+    written.map_err(|source| IdentityError::File { name, source })
 }
 
 fn write(folder: &Path, name: &'static str, text: &str) -> Result<(), IdentityError> {

@@ -6,6 +6,7 @@ mod member;
 mod network;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,11 +96,13 @@ impl Parts {
         settings.ticket = invited.clone().or(settings.ticket);
         let rebuild = restore::open(&settings).await?;
         let folder = settings.data_dir.clone();
-        let (disk, identity) = open_folder(&settings, rebuild.as_ref())?;
+        let identity = open_folder(&settings, rebuild.as_ref())?;
         if let Some(rebuild) = &rebuild {
             restore::write_seal_keys(&settings, rebuild)?;
             settings = cluster_settings::restore(&settings, rebuild).await?;
+            crate::node::disk_key::prepare(&settings)?;
         }
+        let (disk, cache_folder) = member::open_disk(&settings, &identity)?;
         let mut listeners = listeners(&settings.http)?.on(pool.clone());
         settings.tokens.write_root_token(&identity.keypair).map_err(RunError::RootToken)?;
         let known = Identity::known_address(&folder)?;
@@ -127,7 +130,7 @@ impl Parts {
         ensure_only(&node, &identity, moved_from, own).await?;
         let around = ports.iter().map(PortMap::collector).chain([listeners.collector()]).collect();
         let clients = Clients::default();
-        let site = site(&settings, &identity, &mesh, &node, pool);
+        let site = site((&settings, cache_folder), &identity, &mesh, &node, pool);
         let all = systems(&settings, &site, &node, &clients)?;
         let WebPart { part, pages: part_pages, listeners: part_listeners } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
@@ -330,7 +333,7 @@ async fn open_http(
 
 /// The node as its systems see it.
 fn site(
-    settings: &Settings,
+    (settings, cache_folder): (&Settings, PathBuf),
     identity: &Identity,
     mesh: &MeshNode,
     node: &ClusterNode,
@@ -360,6 +363,7 @@ fn site(
         others: Others::default(),
         mesh: mesh.clone(),
         folder: settings.data_dir.clone(),
+        cache_folder,
         member: Arc::new(node.clone()),
         sign: Arc::new(move |domain, statement| key.sign(domain, statement)),
         check_token: Arc::new(move |origin, token| {

@@ -45,6 +45,9 @@ pub(crate) struct RecoverArguments {
     /// Folder of the node, which must not run [default: that of the service, or ~/.local/share/aspen/node]
     #[arg(long, env = "ASPEN_DATA_DIR", value_name = "FOLDER")]
     data_dir: Option<PathBuf>,
+    /// File with the key of an encrypted folder [default: the file that the node has used last]
+    #[arg(long, env = "ASPEN_DISK_KEY_FILE", value_name = "FILE")]
+    disk_key_file: Option<PathBuf>,
     /// Have the other members put their data aside, and join this one by themselves. They may be running. Use
     /// it after machines went back in time.
     #[arg(long)]
@@ -57,6 +60,7 @@ pub(crate) struct RecoverArguments {
 /// Changes the folder and says what it holds.
 pub(crate) async fn run(arguments: RecoverArguments) -> Result<(), RunError> {
     let layout = Layout::find(arguments.data_dir.clone())?;
+    crate::node::disk_key::unlock(&layout.data, arguments.disk_key_file.as_deref())?;
     // Stopping the service may end a majority that still works.
     if layout.is_service && !arguments.keep_members && find_writable(&layout.data).await.is_some() {
         tokio::time::sleep(DETECTION_TIME).await;

@@ -29,6 +29,7 @@ use thiserror::Error;
 use crate::node::address::{self, AUTO, Endpoint};
 use crate::node::auth::TokenSettings;
 use crate::node::cluster_settings::{self, Shared, Values};
+use crate::node::disk_key::DiskKeySettings;
 use crate::node::http::{HTTP_PORT, HttpSettings};
 use crate::node::restore::RestoreSettings;
 use crate::node::{certificates, machine, settings_file};
@@ -88,6 +89,8 @@ pub(crate) struct Settings {
     /// Where the group of the node's user finds the ticket.
     pub(crate) client_dir: Option<PathBuf>,
     pub(crate) is_existing: bool,
+    pub(crate) disk_key: DiskKeySettings,
+    pub(crate) cache_dir: Option<PathBuf>,
     pub(crate) blob_cache_bytes: Option<u64>,
     pub(crate) compresses_blobs: bool,
     pub(crate) cookie: Option<String>,
@@ -207,6 +210,12 @@ impl Settings {
         if ticket.is_some() && all.cookie.is_some() {
             return Err(value("--cookie", "the ticket brings the secret; give one of the two"));
         }
+        if all.encrypt == Some(false) && all.disk_key_file.is_some() {
+            return Err(value(
+                "--disk-key-file",
+                "it encrypts the data folder, but --encrypt is false",
+            ));
+        }
         if all.max_clients == Some(0) {
             return Err(value("--max-clients", "at least 1"));
         }
@@ -239,6 +248,11 @@ impl Settings {
             line: Vec::new(),
             client_dir: all.client_dir,
             is_existing: all.existing.unwrap_or(false),
+            disk_key: DiskKeySettings {
+                encrypts: all.encrypt.unwrap_or(false),
+                key_file: all.disk_key_file,
+            },
+            cache_dir: all.cache_dir,
             blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
             compresses_blobs: all.compress_blobs.unwrap_or(true),
             cookie: all.cookie,
@@ -382,6 +396,7 @@ fn history(all: &NodeArguments) -> Result<HistoryPolicy, SettingsError> {
         revisions: all.history_revisions.unwrap_or(default.revisions),
         bytes: all.history_mib.map_or(default.bytes, |mib| mib.saturating_mul(1 << 20)),
         age: all.history_minutes.map(|minutes| Duration::from_secs(minutes.saturating_mul(60))),
+        ..default
     })
 }
 

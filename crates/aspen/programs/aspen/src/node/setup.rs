@@ -8,7 +8,7 @@ mod from_etcd;
 mod layout;
 mod written;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use aspen_api::ClusterTicket;
 use aspen_identity::invitations::INVITE;
@@ -17,9 +17,10 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 pub(crate) use self::first_login::connect_as_node;
 pub(crate) use self::from_etcd::first_rows;
-pub(crate) use self::layout::{Layout, hand_to_service};
+pub(crate) use self::layout::{Layout, hand_to_service, is_service_folder};
 use crate::node::address::detect;
 use crate::node::cluster_settings::{self, SHARED, Values};
+use crate::node::disk_key;
 use crate::node::identity::Identity;
 use crate::node::joining;
 use crate::node::restore::RestoreSettings;
@@ -42,6 +43,7 @@ too. Those that `aspen cluster settings ls --all` lists become settings of the w
 Examples:
   aspen init --name aspen.example.com
   aspen init --host 192.0.2.10 --zone a --s3-port 9000
+  aspen init --encrypt --disk-key-file /media/keys/aspen-disk.key
   aspen init --restore ./backups --seal-key-file seal.key    with all data of a backup
   aspen init --etcd-port 2379 --from-etcd https://old:2379 --follow    move in from etcd")]
 pub(crate) struct InitArguments {
@@ -100,7 +102,7 @@ fn for_setup(flag: Arg) -> Arg {
         None
         | Some(
             "advertise" | "exit" | "machine" | "name" | "backup" | "recovery-key-file" | "restore"
-            | "zone",
+            | "zone" | "encrypt" | "disk-key-file",
         ) => flag,
         Some("from-etcd" | "follow" | "prefix" | "cacert" | "cert" | "key" | "user") => flag,
         Some(_) => flag.hide(true),
@@ -180,10 +182,23 @@ fn etcd_import(flags: &ArgMatches) -> Result<Option<EtcdImport>, RunError> {
     Ok(flags.get_one("from_etcd").cloned().map(|source| EtcdImport::new(source, options)))
 }
 
+fn disk_key_file(flags: &ArgMatches) -> Option<&Path> {
+    flags.get_one::<PathBuf>("disk_key_file").map(PathBuf::as_path)
+}
+
+/// Encrypts a new folder if the flags, the settings or the cluster ask for it. The service could not create its
+/// key file.
+fn encrypt(layout: &Layout, flags: &ArgMatches) -> Result<(), RunError> {
+    let mut settings = layout.settings(&layout.file)?;
+    settings.disk_key.key_file = disk_key_file(flags).map(Path::to_owned);
+    disk_key::prepare(&settings)
+}
+
 /// Prepares the first node of a cluster.
 pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
     let layout = Layout::find(flags.get_one("data_dir").cloned())?;
     let folder = &layout.data;
+    let is_encrypted = disk_key::unlock(folder, disk_key_file(&flags))?;
     crate::node::parts::ensure_readable(folder)?;
     let has_started = Identity::has_started(folder)?;
     let is_due = !has_started || first_login::is_due(folder);
@@ -192,8 +207,14 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
     if !is_due && !Identity::required_tokens(folder)? || joining::ticket(folder)?.is_some() {
         return Err(foreign(folder));
     }
-    let shared =
+    let mut shared =
         cluster_settings::given(&InitArguments::augment_args(Command::new("init")), &flags);
+    if disk_key_file(&flags).is_some() {
+        shared.entry("encrypt".to_owned()).or_insert_with(|| "true".to_owned());
+    }
+    if shared.get("encrypt").is_some_and(|value| value == "true") && !is_encrypted {
+        disk_key::ensure_new(folder)?;
+    }
     cluster_settings::check(&shared).map_err(RunError::Setup)?;
     let text = written::settings(&layout, &flags, None, &SHARED)?;
     let mut restore = RestoreSettings::from_arg_matches(&flags)
@@ -223,6 +244,7 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
         let mut all = if is_restored { cluster_settings::proven(folder)? } else { Values::new() };
         all.extend(shared);
         cluster_settings::begin(folder, &all)?;
+        encrypt(&layout, &flags)?;
         if let Some(revision) = etcd_revision {
             from_etcd::begin(folder, revision)?;
         }
@@ -259,6 +281,12 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
     let layout = Layout::find(flags.get_one("data_dir").cloned())?;
     let text = written::settings(&layout, &flags, detect(Some(&members)), &[])?;
     let folder = &layout.data;
+    let is_encrypted = disk_key::unlock(folder, disk_key_file(&flags))?;
+    // Before the settings have the flag, which would keep a plain node from starting.
+    if !is_encrypted && (flags.get_one("encrypt") == Some(&true) || disk_key_file(&flags).is_some())
+    {
+        disk_key::ensure_new(folder)?;
+    }
     let unfinished = joining::ticket(folder)?;
     let known = unfinished.clone().or_else(|| TicketFile::read(folder));
     // The release of a restored cluster changes its id.
@@ -280,6 +308,7 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         layout.create()?;
         // No start may find the ticket without the settings that require tokens.
         layout.save(&text)?;
+        encrypt(&layout, &flags)?;
         if is_repeated && unfinished.is_none() {
             return Ok(Arrival::Returning);
         }
@@ -289,7 +318,8 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
             Err(error) if !is_ours => Err(error),
             Err(_) if unfinished.is_none() => Ok(Arrival::Returning),
             // An earlier attempt may have made the node a member. An unfinished start finds that out.
-            _ => Ok(Arrival::Invited),
+            // The folder has the settings of the cluster now.
+            _ => encrypt(&layout, &flags).map(|()| Arrival::Invited),
         }
     };
     let arrival = layout.while_stopped(prepare).await?;

@@ -22,7 +22,7 @@ use aspen_part::{Site, write_private};
 use net_crypto::EntityKeypair;
 use net_types::PeerAddr;
 
-use crate::node::identity::{Identity, IdentityError, random};
+use crate::node::identity::{Identity, IdentityError, load_key};
 use crate::node::run_error::RunError;
 use crate::node::ticket_file::TicketFile;
 use crate::node::{joining, recover, setup};
@@ -34,10 +34,11 @@ const FILE: &str = "superseded";
 const NEXT_KEY: &str = "joining.key";
 /// How the files begin that a node keeps when it joins a later era. Blobs are named by their contents, so they
 /// are valid in each era.
-const KEPT: [&str; 12] = [
+const KEPT: [&str; 13] = [
     "before-recovery-",
     "blobs",
     "cluster-",
+    aspen_part::encryption::KEYRING,
     "joining",
     "lock",
     "lost+found",
@@ -96,7 +97,7 @@ pub(crate) fn key_for(
 ) -> Result<EntityKeypair, IdentityError> {
     let own = TicketFile::read(folder).and_then(|ticket| ticket.identity);
     if own.zip(cluster.identity.as_ref()).is_some_and(|(own, new)| new.epoch.era > own.epoch.era) {
-        Ok(net_crypto::load_or_create(&folder.join(NEXT_KEY), random)?.keypair)
+        load_key(folder, NEXT_KEY)
     } else {
         Identity::key(folder)
     }

@@ -115,8 +115,8 @@ fn write_for_group(path: &Path, text: &str) -> std::io::Result<()> {
 fn share_root_token(folder: &Path, shared: &Path) -> std::io::Result<()> {
     let copy = shared.join(ROOT_TOKEN_FILE);
     let is_missing = |error: &std::io::Error| error.kind() == ErrorKind::NotFound;
-    match std::fs::read_to_string(folder.join(ROOT_TOKEN_FILE)) {
-        Ok(token) => write_for_group(&copy, &token),
+    match aspen_part::encryption::read(&folder.join(ROOT_TOKEN_FILE)) {
+        Ok(token) => write_for_group(&copy, &String::from_utf8_lossy(&token)),
         Err(error) if is_missing(&error) => match std::fs::remove_file(copy) {
             Err(error) if !is_missing(&error) => Err(error),
             _ => Ok(()),

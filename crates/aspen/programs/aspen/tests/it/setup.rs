@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod deck;
+mod encryption;
 mod programs;
 mod recovery;
 mod restore;

@@ -21,11 +21,11 @@ use crate::protocol::{Question, unavailable};
 pub(crate) struct Scratch(NamedTempFile);
 
 pub(crate) fn folder(site: &Site) -> PathBuf {
-    site.folder.join("federation")
+    site.cache_folder.join("federation")
 }
 
 pub(crate) fn disk_error(error: io::Error) -> ApiError {
-    unavailable(format!("cannot use a temporary file in the data folder: {}", error.kind()))
+    unavailable(format!("cannot use a temporary file of this node: {}", error.kind()))
 }
 
 impl Scratch {

@@ -107,7 +107,7 @@ impl Forge {
         Arc::new(Self {
             site: site.clone(),
             program: Arc::default(),
-            folder: site.folder.join("forge"),
+            folder: site.cache_folder.join("forge"),
             cleared: tokio::sync::OnceCell::new(),
             locks: KeyedMutex::default(),
             creating: tokio::sync::Mutex::default(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use aspen_api::cluster::{ListTokenKeys, TokenKey, member_name};
 use aspen_auth::limits::MAX_HOLDER_NAME_BYTES;
 use aspen_auth::{Audience, Capability, Claims, Token};
-use aspen_client::Client;
+use aspen_client::{Client, read_node_key};
 use aspen_command::members::known_members;
 use aspen_command::values::parse_life;
 use aspen_command::{Columns, Failure, Outcome, columns};
@@ -17,8 +17,8 @@ use aspen_identity::{AddName, Dependents, ListTokens, RemoveName, RenewToken, Re
 use aspen_secrets::RevokeToken;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use net_crypto::KeyFile;
 use net_crypto::limits::TOKEN_CLOCK_SKEW;
-use net_crypto::{KeyFile, load_key_file};
 use rand_core::{OsRng, RngCore};
 use serde_json::json;
 
@@ -203,7 +203,7 @@ fn offline(command: &OfflineTokenCommand) -> Result<Outcome, Failure> {
 }
 
 fn key_file(path: &Path) -> Result<KeyFile, Failure> {
-    match load_key_file(path) {
+    match read_node_key(path) {
         Ok(Some(found)) => Ok(found),
         Ok(None) => Err(Failure::usage(format!("--key-file: {} does not exist", path.display()))),
         Err(error) => Err(Failure::usage(format!("--key-file: {error}"))),

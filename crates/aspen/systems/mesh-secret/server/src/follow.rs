@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_api::{ApiError, ErrorCode};
-use aspen_part::{Site, write_private};
+use aspen_part::{Site, encryption};
 
 use crate::file::MESH_KEY_FILE;
 use crate::rows::{self, Keys};
@@ -54,7 +54,7 @@ async fn adopt(site: &Site) -> Result<(), ApiError> {
     };
     if stored.secrets != site.mesh.secrets() {
         let path = site.folder.join(MESH_KEY_FILE);
-        write_private(&path, &stored.lines.to_string()).map_err(failed)?;
+        encryption::write(&path, stored.lines.to_string().as_bytes()).map_err(failed)?;
         if ends_old {
             tokio::time::sleep(FINAL_REPLY_GRACE).await;
         }

@@ -119,9 +119,9 @@ pub(crate) async fn write(
 pub async fn store_own_secrets(site: &Site) -> Result<(), ApiError> {
     CURRENT.scan().clear(&site.store).await?;
     USED.scan().clear(&site.store).await?;
-    let text = std::fs::read_to_string(site.folder.join(crate::MESH_KEY_FILE)).ok();
-    let lines = text
-        .and_then(|text| text.parse().ok())
+    let bytes = aspen_part::encryption::read(&site.folder.join(crate::MESH_KEY_FILE)).ok();
+    let lines = bytes
+        .and_then(|bytes| str::from_utf8(&bytes).ok()?.parse().ok())
         .ok_or_else(|| internal("cannot read the mesh secret"))?;
     write(&site.store, &lines, &[site.mesh.entity_id()], None).await
 }

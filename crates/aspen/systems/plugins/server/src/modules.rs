@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aspen_part::encryption;
 use aspen_plugin_api::{Rights, module_hash};
 use bytes::Bytes;
 use net_types::limits::MAX_WASM_MODULE_BYTES;
@@ -152,14 +153,14 @@ async fn fetch(site: &Shared, plugin: &Plugin) -> Result<Bytes, CallError> {
 }
 
 async fn read(path: &Path, hash: &str) -> Option<Bytes> {
-    let bytes = tokio::fs::read(path).await.ok()?;
+    let bytes = encryption::decode(path, tokio::fs::read(path).await.ok()?).ok()?;
     (module_hash(&bytes) == hash).then(|| bytes.into())
 }
 
 async fn keep(path: &PathBuf, bytes: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     tokio::fs::create_dir_all(path.parent().unwrap_or(path)).await?;
-    tokio::fs::write(&new, bytes).await?;
+    tokio::fs::write(&new, encryption::encode(path, bytes)?).await?;
     tokio::fs::rename(&new, path).await
 }
 

@@ -29,7 +29,7 @@ use s3s::{S3Error, S3Request, S3Result, s3_error};
 use crate::catalog::{Catalog, failed};
 use crate::keys::role_for;
 use crate::objects::source;
-use crate::operations::Operation;
+use crate::operations::{Operation, ensure_encrypted};
 use crate::options::Options;
 use crate::policy::Policy;
 use crate::rows::KEYS;
@@ -259,6 +259,7 @@ impl S3Access for Access {
         let (_, rights) = self.rights(&credentials.access_key).await?;
         rights.ensure_path(name, operation.action, cx.s3_path())?;
         operation.check(&options)?;
+        ensure_encrypted(&self.0, &options).await?;
         cx.extensions_mut().insert(Arc::new(permit));
         cx.extensions_mut().insert(rights);
         Ok(())

@@ -30,7 +30,7 @@ use crate::conditions::unix_ms;
 use crate::controls::{Controls, parse_tags};
 use crate::limits::{MAX_FORM_FIELDS_BYTES, MAX_FORM_START_BYTES, MAX_OBJECT_TAGS};
 use crate::listing::Encoding;
-use crate::operations::Operation;
+use crate::operations::{Operation, ensure_encrypted};
 use crate::options::Options;
 use crate::rows::object_key;
 use crate::service::Objects;
@@ -270,7 +270,9 @@ pub(crate) async fn upload(
         return Err(s3_error!(InvalidArgument, "the key is empty: choose a file"));
     }
     rights.ensure(Action::Write, &format!("{bucket}/{key}"))?;
-    let mut controls = Controls::parse(&form.headers()?, catalog.now_ms())?;
+    let headers = form.headers()?;
+    ensure_encrypted(catalog, &Options::new(&Uri::default(), &headers)).await?;
+    let mut controls = Controls::parse(&headers, catalog.now_ms())?;
     if let Some(text) = form.get("tagging") {
         controls.tags = parse_tags(from_xml::<Tagging>(text)?.tag_set, MAX_OBJECT_TAGS)?;
     }

@@ -4,8 +4,12 @@
 //! client relies on a lock, a version or a condition that does not exist.
 
 use aspen_api::Action;
+use aspen_api::kv::Consistency;
+use aspen_identity::settings::SETTINGS;
+use aspen_table::Only;
 use s3s::{S3Result, s3_error};
 
+use crate::catalog::{Catalog, failed};
 use crate::options::Options;
 
 /// An operation of S3 that the server offers.
@@ -63,9 +67,12 @@ const PROPERTIES: &[&str] = &[
     "x-amz-object-lock-legal-hold",
     "x-amz-object-lock-mode",
     "x-amz-object-lock-retain-until-date",
+    ENCRYPTION,
     "x-amz-storage-class",
     "x-amz-tagging",
 ];
+/// Asks for encryption on disk. [`ensure_encrypted`] checks that the cluster has it.
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 const BYPASS: &str = "x-amz-bypass-governance-retention";
 /// Whether a copy keeps the properties of its source. s3fs also sends `REPLACE` with uploads.
 const DIRECTIVE: &str = "x-amz-metadata-directive";
@@ -182,7 +189,8 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// Options of which some values ask for nothing more than the server does anyway.
-const VALUES: [(&str, &[&str]); 5] = [
+const VALUES: [(&str, &[&str]); 6] = [
+    (ENCRYPTION, &["AES256"]),
     ("x-amz-metadata-directive", &["copy", "replace"]),
     ("x-amz-object-ownership", &["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]),
     // These classes allow less redundancy or speed. The archives also forbid reads.
@@ -221,6 +229,22 @@ fn has(names: &[&str], name: &str) -> bool {
 /// Whether an option may be there without being signed.
 pub(crate) fn is_harmless(name: &str) -> bool {
     has(HARMLESS, name)
+}
+
+/// Refuses a request for server-side encryption, unless the members of the cluster encrypt their disks.
+pub(crate) async fn ensure_encrypted(catalog: &Catalog, options: &Options<'_>) -> S3Result<()> {
+    if !options.all(Action::Write).any(|(name, value)| name == ENCRYPTION && !value.is_empty()) {
+        return Ok(());
+    }
+    let row = SETTINGS.get_with(&catalog.0, &Only, Consistency::Stale).await.map_err(failed)?;
+    if row
+        .iter()
+        .flat_map(|row| &row.value.settings)
+        .any(|it| it.name == "encrypt" && it.value == "true")
+    {
+        return Ok(());
+    }
+    Err(s3_error!(NotImplemented, "{ENCRYPTION} needs a cluster from `aspen init --encrypt`"))
 }
 
 impl Operation {

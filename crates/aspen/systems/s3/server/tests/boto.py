@@ -253,6 +253,7 @@ def unsupported():
     for options in [
         {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32},
         {"ServerSideEncryption": "aws:kms"},
+        {"ServerSideEncryption": "AES256"},
         {"ACL": "public-read-write"},
         {"GrantRead": "id=a"},
     ]:

@@ -11,7 +11,7 @@ use std::time::Duration;
 use aspen_api::Revision;
 use aspen_api::kv::Consistency;
 use aspen_api::service::BoxFuture;
-use aspen_part::write_private;
+use aspen_part::encryption;
 use aspen_table::{AnyStore, Only};
 use net_types::Backoff;
 use tokio::time::Instant;
@@ -295,7 +295,7 @@ impl Unsealer {
         root.save(&txn, &ticket.accessor, now_ms)?;
         // Before the rows: after a crash in between, a new token replaces this one.
         let text = zeroize::Zeroizing::new(format!("{}\n", &*ticket.text));
-        write_private(&self.root_token, &text).map_err(|error| {
+        encryption::write(&self.root_token, text.as_bytes()).map_err(|error| {
             internal(format!("cannot write {}: {error}", self.root_token.display()))
         })?;
         if txn.commit().await? {

@@ -90,7 +90,10 @@ fn work(disk: &CrashDisk, seed: u64) -> (Vec<Model>, bool) {
 fn a_crash_at_any_write_keeps_a_state_since_the_last_sync() {
     for seed in 0..2 {
         for allowed in 0.. {
-            let disk = CrashDisk::new(seed * 10_000 + allowed);
+            let disk = match seed {
+                0 => CrashDisk::new(allowed),
+                _ => CrashDisk::encrypted(seed * 10_000 + allowed).unwrap(),
+            };
             disk.set_faults(Faults { fail_after: Some((allowed, ErrorKind::Other)) });
             let (states, is_done) = work(&disk, seed);
             let after = disk.crash();

@@ -26,11 +26,12 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use net_disk::{sync_file, sync_folder};
+use net_disk::{Disk, DiskFile, FsDisk, sync_file, sync_folder};
 use net_log::Known;
 use serde::de::DeserializeOwned;
 
@@ -41,6 +42,8 @@ use crate::manifest::FORMAT;
 const MAX_FOLDER_BYTES: usize = 160;
 /// Maximum number of files in the quarantine of a log; the oldest go first.
 const MAX_QUARANTINED: usize = 16;
+/// Bytes of lines that one write adds to a quarantine.
+const QUARANTINE_BUFFER_BYTES: usize = 64 << 10;
 
 /// The layout of the data folder.
 pub(crate) struct Files {
@@ -285,16 +288,19 @@ pub(crate) fn note_closed(dir: &Path) -> io::Result<()> {
 pub(crate) struct Quarantine {
     folder: PathBuf,
     first: u64,
-    file: Option<BufWriter<File>>,
+    file: Option<Arc<dyn DiskFile>>,
+    /// Bytes in the file, and the lines that follow them.
+    written: u64,
+    lines: Vec<u8>,
 }
 
 impl Quarantine {
     pub(crate) fn new(dir: &Path, first: u64) -> Self {
-        Self { folder: dir.join("quarantine"), first, file: None }
+        Self { folder: dir.join("quarantine"), first, file: None, written: 0, lines: Vec::new() }
     }
 
-    fn create(&self) -> io::Result<BufWriter<File>> {
-        fs::create_dir_all(&self.folder)?;
+    fn create(&self) -> io::Result<Arc<dyn DiskFile>> {
+        let disk = FsDisk::open(&self.folder)?;
         let kept = fs::read_dir(&self.folder)?.map(|entry| Ok(entry?.path()));
         let mut kept: Vec<PathBuf> = kept.collect::<io::Result<_>>()?;
         kept.sort();
@@ -302,24 +308,27 @@ impl Quarantine {
             fs::remove_file(old)?;
         }
         let name = format!("{}-{}.jsonl", net_clock::now().0, self.first);
-        Ok(BufWriter::new(File::create(self.folder.join(name))?))
+        disk.create(&name, 0)
     }
 
     pub(crate) fn add(&mut self, line: &serde_json::Value) -> io::Result<()> {
-        let mut file = match self.file.take() {
-            Some(file) => file,
-            None => self.create()?,
-        };
-        writeln!(file, "{line}")?;
-        self.file = Some(file);
+        writeln!(self.lines, "{line}")?;
+        if self.lines.len() < QUARANTINE_BUFFER_BYTES { Ok(()) } else { self.flush() }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let file = self.file.take().map_or_else(|| self.create(), Ok)?;
+        self.file.insert(file).write_at(&self.lines, self.written)?;
+        self.written += self.lines.len() as u64;
+        self.lines.clear();
         Ok(())
     }
 
-    pub(crate) fn end(self) -> io::Result<()> {
-        match self.file {
-            Some(file) => sync_file(&file.into_inner()?),
-            None => Ok(()),
+    pub(crate) fn end(mut self) -> io::Result<()> {
+        if !self.lines.is_empty() {
+            self.flush()?;
         }
+        self.file.map_or(Ok(()), |file| file.sync_data())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aspen_api::cluster::HealthReason;
 use aspen_api::kv::Consistency;
 use aspen_api::service::{Caller, Family, Routes, Service, Tier};
 use aspen_api::{ApiError, ErrorCode, Revision, family, invalid};
@@ -10,6 +11,7 @@ use aspen_identity::settings::{
     ChangeSettings, CompareSettings, ListSettings, SETTINGS, Setting, SettingDifferences,
     SettingList,
 };
+use aspen_part::encryption::KEYRING;
 use aspen_part::{Part, Site};
 use aspen_table::{Only, Txn};
 use net_types::lock;
@@ -28,6 +30,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 struct ClusterSettings {
     site: Site,
     running: Shared,
+    is_encrypted: bool,
     /// The newest settings that the data folder has.
     copied: Mutex<(Revision, Values)>,
 }
@@ -35,7 +38,8 @@ struct ClusterSettings {
 /// The settings as a part of a node that starts with `running`.
 pub(crate) fn part(site: &Site, running: Shared) -> Part {
     let copied = Mutex::new((Revision::default(), running.of_cluster.clone()));
-    let service = Arc::new(ClusterSettings { site: site.clone(), running, copied });
+    let is_encrypted = site.folder.join(KEYRING).exists();
+    let service = Arc::new(ClusterSettings { site: site.clone(), running, is_encrypted, copied });
     Part { services: vec![service.clone()], ..Part::default() }.work(service.follow())
 }
 
@@ -46,6 +50,17 @@ impl Service for ClusterSettings {
 
     fn routes(self: Arc<Self>) -> Routes {
         Routes::default().on(&self, Self::list).on(&self, Self::change).on(&self, Self::compare)
+    }
+
+    /// One plain member has all the data that the others encrypt.
+    fn health_problems(&self) -> Vec<HealthReason> {
+        let is_wanted = lock(&self.copied).1.get("encrypt").is_some_and(|value| value == "true");
+        if !is_wanted || self.is_encrypted || self.running.own.contains_key("encrypt") {
+            return Vec::new();
+        }
+        let text = "the cluster has the setting encrypt, but this member's data folder is plain. Remove the \
+                    member, and join again with an empty folder";
+        vec![HealthReason { prevents: None, text: text.to_owned() }]
     }
 }
 
@@ -103,6 +118,8 @@ impl ClusterSettings {
         overridden.retain(|name, value| wanted.get(name) != Some(value));
         let outdated = SHARED
             .into_iter()
+            // No restart encrypts a member; its health reports that.
+            .filter(|name| *name != "encrypt")
             .filter(|name| !own.contains_key(*name) && of_cluster.get(*name) != wanted.get(*name))
             .map(|name| Setting {
                 name: name.into(),

@@ -1,6 +1,6 @@
 //! Starts a cluster member from its data folder.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_api::ClusterTicket;
@@ -15,10 +15,10 @@ use crate::node::cluster_identity::SharedIdentity;
 use crate::node::identity::Identity;
 use crate::node::machine::Machines;
 use crate::node::members::Guard;
-use crate::node::restore;
 use crate::node::run_error::RunError;
 use crate::node::settings::{Settings, StorageBackend, value};
 use crate::node::ticket_file::TicketFile;
+use crate::node::{cache_folder, disk_key, restore};
 
 /// Refuses a data folder of an older version, and changes nothing.
 pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
@@ -33,14 +33,14 @@ pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
 pub(super) fn open_folder(
     settings: &Settings,
     rebuild: Option<&Rebuild>,
-) -> Result<(FsDisk, Identity), RunError> {
+) -> Result<Identity, RunError> {
     let folder = &settings.data_dir;
     let path = || folder.display().to_string();
     if settings.is_existing && !Identity::is_prepared(folder)? {
         Identity::ensure_started(folder)?;
     }
     ensure_readable(folder)?;
-    let disk = FsDisk::open(folder).map_err(|source| RunError::Folder { path: path(), source })?;
+    std::fs::create_dir_all(folder).map_err(|source| RunError::Folder { path: path(), source })?;
     let lock =
         FolderLock::acquire(folder).map_err(|source| RunError::Locked { path: path(), source })?;
     // Work on the disk that has begun may outlive the node, but not the process.
@@ -50,13 +50,27 @@ pub(super) fn open_folder(
                     use an empty --data-dir for a node without tokens";
         return Err(value("--require-token-auth", text).into());
     }
+    disk_key::prepare(settings)?;
     rebuild.map_or(Ok(()), Rebuild::begin)?;
     let joins = settings.ticket.is_some() || !settings.peers.is_empty();
     let mut identity = Identity::load(folder, settings, joins)?;
     if let Some(rebuild) = rebuild {
         identity.inherit(folder, rebuild.first_secret()?)?;
     }
-    Ok((disk, identity))
+    Ok(identity)
+}
+
+/// Opens the files of the store, and the folder for caches. Call it once the settings are final.
+pub(super) fn open_disk(
+    settings: &Settings,
+    identity: &Identity,
+) -> Result<(FsDisk, PathBuf), RunError> {
+    let folder = &settings.data_dir;
+    let disk = FsDisk::open(folder)
+        .map_err(|source| RunError::Folder { path: folder.display().to_string(), source })?;
+    let wanted = settings.cache_dir.as_deref();
+    let caches = cache_folder::open(folder, wanted, &identity.keypair.entity_id());
+    Ok((disk, caches.map_err(|error| RunError::Unfinished(format!("--cache-dir: {error}")))?))
 }
 
 /// Notes in the data folder that the node has started with the need for tokens. The store has the cluster's

@@ -40,6 +40,18 @@ pub(crate) struct NodeArguments {
     /// not mounted.
     #[arg(long, env = "ASPEN_EXISTING", num_args = 0..=1, default_missing_value = "true")]
     pub(super) existing: Option<bool>,
+    /// Encrypt the data folder, which must be new. With `init`, each machine that joins later does so too
+    #[arg(long, env = "ASPEN_ENCRYPT", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) encrypt: Option<bool>,
+    /// File with the key that encrypts the data folder. Keep it on another disk. It is created if it is
+    /// missing, and later starts need the flag only if it has moved [default: the systemd credential disk-key,
+    /// /etc/aspen/disk.key for the service, or a file in ~/.config/aspen/disk-keys]
+    #[arg(long, env = "ASPEN_DISK_KEY_FILE", value_name = "FILE")]
+    pub(super) disk_key_file: Option<PathBuf>,
+    /// Folder for the copies of repositories that git and pijul read. They are never encrypted, and may be lost
+    /// at a restart [default: the data folder]
+    #[arg(long, env = "ASPEN_CACHE_DIR", value_name = "FOLDER")]
+    pub(super) cache_dir: Option<PathBuf>,
     /// MiB of disk for the parts of files that this node has read from others; 0 for none [default: 1024, or a
     /// twentieth of a smaller disk]
     #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
@@ -126,10 +138,10 @@ pub(crate) struct NodeArguments {
     /// Delete old revisions automatically [default: true]
     #[arg(long, env = "ASPEN_AUTO_COMPACTION", value_name = "BOOL")]
     pub(super) auto_compaction: Option<bool>,
-    /// Number of revisions to keep [default: 100000]
+    /// Number of revisions that changed your keys to keep [default: 100000]
     #[arg(long, env = "ASPEN_HISTORY_REVISIONS", value_name = "NUMBER")]
     pub(super) history_revisions: Option<u64>,
-    /// Size of old values to keep, in MiB [default: 1024]
+    /// Size of the old values of your keys to keep, in MiB [default: 1024]
     #[arg(long, env = "ASPEN_HISTORY_MIB", value_name = "NUMBER")]
     pub(super) history_mib: Option<u64>,
     /// Time to keep revisions, in minutes [default: no limit]

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aspen_cluster::disk::FolderLock;
+use aspen_part::encryption;
 
 use crate::node::run_error::RunError;
 use crate::node::settings::{FOLDER_SETTINGS, Settings, default_folder};
@@ -54,8 +55,17 @@ fn start_service() -> Result<(), RunError> {
     })
 }
 
+/// Whether a data folder is that of the service.
+pub(crate) fn is_service_folder(folder: &Path) -> bool {
+    folder == Path::new(SERVICE_STATE).join("data")
+}
+
 /// Gives the service the files that root has created, and a new disk.
 fn give_files() -> Result<(), RunError> {
+    if let Ok(Some(status)) = encryption::status(&Path::new(SERVICE_STATE).join("data")) {
+        // The key may be on a medium that cannot be changed. The start reports a key that it cannot read.
+        let _ = run("chown", &["aspen:aspen", &status.key_file.to_string_lossy()]);
+    }
     run("chown", &["-R", "-h", "aspen:aspen", SERVICE_STATE]).map(drop)
 }
 

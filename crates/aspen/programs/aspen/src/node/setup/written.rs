@@ -95,6 +95,10 @@ pub(super) fn settings(
         if REFUSED.contains(&name) || layout.is_service && name == "seal-key-file" {
             return Err(RunError::Setup(format!("--{name} cannot be used with init and join")));
         }
+        // The data folder remembers where its key is, also after a rotation.
+        if name == "disk-key-file" {
+            continue;
+        }
         if of_cluster.contains(&name) || restore.get_arguments().any(|it| it.get_id() == id) {
             continue;
         }

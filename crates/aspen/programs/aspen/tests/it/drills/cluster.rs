@@ -123,6 +123,11 @@ impl Cluster {
         let seal_key = self.data(id).with_extension("seal");
         let mut flags = vec!["--require-token-auth=true", "--http-port", "0", "--node-id", &number];
         flags.extend(["--seal-key-file", seal_key.to_str().unwrap(), "--machine", &number]);
+        // So most drills meet plain and encrypted folders. After `init`, all members encrypt.
+        let disk_key = self.data(id).with_extension("disk-key");
+        if id % 2 == 1 || self.data(1).join("node.toml").exists() {
+            flags.extend(["--disk-key-file", disk_key.to_str().unwrap()]);
+        }
         flags.into_iter().map(str::to_owned).chain(self.flags.iter().cloned()).collect()
     }
 

@@ -13,6 +13,7 @@ mod members;
 mod probe;
 mod proof;
 mod revocation;
+mod theft;
 
 use std::time::{Duration, Instant};
 

@@ -121,7 +121,7 @@ fn lost_members_that_return_stop_until_they_join_again() {
 
 #[test]
 fn one_command_raises_the_numbers_after_all_machines_went_back_in_time() {
-    let (mut machines, laptop, _) = cluster(&[]);
+    let (mut machines, laptop, _) = cluster(&["--encrypt"]);
     let numbers = || {
         laptop.eventually("kv set a 1");
         let event = laptop.eventually("log append orders b")["first"].as_u64().unwrap();

@@ -1,7 +1,7 @@
 //! Pack files, and the index from a chunk's hash to its location in a pack.
 //!
 //! ```text
-//! pack   chunks, each compressed if that helps, and encrypted · the pack's index file · bytes of that file, u32 le
+//! pack   chunks, each maybe compressed, and encrypted · the pack's index file · bytes of that file, u32 le
 //! index  encrypted as a whole; for each chunk: hash [32] · flags u8 · bytes with the tag, u32 le
 //! ```
 //!

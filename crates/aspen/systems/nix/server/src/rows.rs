@@ -1,8 +1,8 @@
 //! The tables that store Nix caches.
 //!
 //! Invariants: a cache has rows for all dependencies of each of its paths, and they have lower numbers; a path
-//! has a row in both [`PATHS`] and [`USES`]; each transaction that adds or removes a path also writes its cache's
-//! row.
+//! has a row in both [`PATHS`] and [`USES`]; each transaction that adds or removes a path also writes its
+//! cache's row.
 
 use aspen_api::limits::MAX_TEAM_BYTES;
 use aspen_api::{ApiError, ErrorCode, Scope, record};
@@ -36,7 +36,7 @@ record! {
     pub struct PathRow {
         /// Its description.
         pub info: NarInfo,
-        /// Its unpacked archive; absent if an upstream key has signed the path. The cache then does not sign it.
+        /// Its unpacked archive; absent if an upstream key has signed the path.
         pub data: Option<Part>,
         /// Its position in the order of uploads.
         pub number: u64,

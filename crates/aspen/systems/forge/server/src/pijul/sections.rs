@@ -139,3 +139,48 @@ impl Read for Section<'_> {
         self.frame.read(buffer)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::io::Write;
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Reads a section whose seek table has one entry, for all of `frame`.
+    fn read(frame: &[u8], plain_bytes: u64) -> io::Result<Vec<u8>> {
+        let words = [TABLE_MAGIC, 17, frame.len() as u64, plain_bytes, 1];
+        let table = words.map(|word| (word as u32).to_le_bytes()).concat();
+        let bytes = [frame, &table, &[0], &(FOOTER_MAGIC as u32).to_le_bytes()].concat();
+        let mut file = tempfile::tempfile()?;
+        file.write_all(&bytes)?;
+        let deadline = Instant::now() + Duration::from_secs(3_600);
+        let mut plain = Vec::new();
+        Section::new(&file, 0..bytes.len() as u64, plain_bytes, deadline)?
+            .read_to_end(&mut plain)?;
+        Ok(plain)
+    }
+
+    #[test]
+    fn an_entry_of_the_seek_table_is_exactly_one_frame() {
+        let text = b"a line\n".repeat(100_000);
+        let bytes = text.len() as u64;
+        let mut encoder = zstd::Encoder::new(Vec::new(), 3).unwrap();
+        encoder.include_checksum(true).unwrap();
+        encoder.write_all(&text).unwrap();
+        let frame = encoder.finish().unwrap();
+        assert!(read(&frame, bytes).unwrap() == text);
+        let skippable = [0x50, 0x2A, 0x4D, 0x18, 1, 0, 0, 0, 7];
+        for (wrong, bytes) in [
+            (&frame[..], bytes - 1),
+            (&frame[..frame.len() - 1], bytes),
+            (&[&frame[..], &skippable].concat(), bytes),
+            (&frame.repeat(2), 2 * bytes),
+            (&skippable, 0),
+        ] {
+            assert!(read(wrong, bytes).is_err(), "{} {bytes}", wrong.len());
+        }
+    }
+}

@@ -42,7 +42,7 @@ const USAGE_COLUMNS: &[Column] = &[
     ("NODE", "node"),
     ("ZONE", "zone"),
     ("BLOBS", "blobs"),
-    ("BYTES", "bytes"),
+    ("SIZE", "size_bytes"),
     ("ON DISK", "stored_bytes"),
     ("DISK FREE", "free_bytes"),
     ("PRESSURE", "pressure"),
@@ -157,7 +157,7 @@ async fn status(blobs: &Blobs, printer: &Printer) -> Result<(), Failure> {
         Ok(usage) => json!({
             "node": node.to_string(),
             "blobs": usage.blobs,
-            "bytes": usage.plain_bytes,
+            "size_bytes": usage.plain_bytes,
             "stored_bytes": usage.piece_bytes,
             "free_bytes": usage.free_bytes,
             "disk_bytes": usage.disk_bytes,

@@ -31,7 +31,7 @@ fn a_node_compresses_files_unless_that_is_turned_off() {
         std::fs::write(&file, "a text ".repeat(10_000)).unwrap();
         answer(folder, &["--node", "0", "blob", "put", text(&file)]);
         let status = &answer(folder, &["--node", "0", "blob", "status"])[0];
-        assert_eq!(status["bytes"], 70_000);
+        assert_eq!(status["size_bytes"], 70_000);
         assert_eq!(status["stored_bytes"].as_u64() < Some(70_000), compresses, "{status}");
     }
 }

@@ -75,7 +75,7 @@ fn each_way_of_storing_counts_for_the_team_that_caused_it() {
     let log = cli.json(&["log", "show", "a"]).json();
     assert_eq!(log["team"], "events", "{log}");
 
-    put_object(&node, "objects", 9);
+    put_object(&node, "objects", 9_999);
 
     let mut expected = vec!["-", "files", "values", "artifacts", "results", "git", "objects"];
     expected.extend(["pipelines of team", "repositories of team"]);

@@ -129,6 +129,32 @@ fn old_versions_outlast_collections_and_restores() {
 
 #[test]
 #[ignore = "cargo xtask test s3"]
+fn objects_around_the_limits_of_small_uploads_are_copied_collected_and_restored() {
+    let folder = TempDir::new().unwrap();
+    let (node, url, key) = start(&folder);
+    let run = |program: &str| {
+        let each = "for n in [0, 1, 2048, 2049, 65536, 65537]:
+    body = bytes(at % 251 for at in range(n))";
+        let program = format!("{CLIENT}{each}\n    {program}");
+        succeeds(Command::new(python()).args(["-c", &program, &url]).envs(key.clone()));
+    };
+    let aspen = |words: &[&str]| Cli::of(&node).json(words).json();
+    run("if n == 0: s3.create_bucket(Bucket='films')
+    s3.put_object(Bucket='films', Key=f'first{n}', Body=body)
+    s3.copy_object(Bucket='films', Key=str(n), CopySource=f'films/first{n}')
+    s3.delete_object(Bucket='films', Key=f'first{n}')");
+    aspen(&["blob", "gc", "--yes", "--older-than", "0s"]);
+    let backup = folder.path().join("backup").display().to_string();
+    aspen(&["backup", "create", &backup]);
+    aspen(&["restore", &backup, "--only", "bucket:films", "--as", "copy"]);
+    run("for bucket in ['films', 'copy']:
+        assert s3.head_object(Bucket=bucket, Key=str(n))['ContentLength'] == n
+        assert s3.get_object(Bucket=bucket, Key=str(n))['Body'].read() == body
+        if n > 9: assert s3.get_object(Bucket=bucket, Key=str(n), Range='bytes=3-8')['Body'].read() == body[3:9]");
+}
+
+#[test]
+#[ignore = "cargo xtask test s3"]
 fn collections_beside_uploads_lose_no_object() {
     let python = python();
     let folder = TempDir::new().unwrap();
@@ -190,7 +216,9 @@ fn an_object_whose_contents_are_lost_is_an_error_before_the_answer_begins() {
         command.args(["-c", &format!("{CLIENT}{program}"), &url]).envs(key.clone());
         succeeds(&mut command);
     };
-    run("s3.create_bucket(Bucket='films')\ns3.put_object(Bucket='films', Key='a', Body=b'a')");
+    run(
+        "s3.create_bucket(Bucket='films')\ns3.put_object(Bucket='films', Key='a', Body=b'a' * 9999)",
+    );
     let files = std::fs::read_dir(folder.path().join("node/blobs")).unwrap();
     for path in files.map(|file| file.unwrap().path()) {
         if path.extension().is_some_and(|ending| ending == "seg") {

@@ -2,11 +2,11 @@
 //!
 //! A hold is a row of the store, so a sweep on any member sees either the hold or the row that replaced it.
 //!
-//! Invariants: a blob gets its name only after its hold is stored; a hold ends early only when it is known
-//! whether the row was written.
+//! Invariants: a blob gets its name only after its hold is stored or its fence is read; a hold ends early only
+//! when it is known whether the row was written.
 
 use std::hash::{BuildHasher, RandomState};
-use std::io::Read;
+use std::io::{Cursor, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use aspen_api::kv::Lifetime;
 use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
 use aspen_client::Client;
-use aspen_table::{Hex, Table};
+use aspen_table::{AnyStore, Hex, Table};
 use bytes::Bytes;
 use net_blobs::{BlobHash, Blobs, KeepOptions, Part, Stored};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{BLOB_HOLD_TIME, MAX_BLOB_HOLD_TIME};
-use crate::{BlobsError, HoldBlob};
+use crate::{BlobsError, Fence, HoldBlob};
 
 /// Empty rows with a time to live, by the hash of the held blob and the id of the hold.
 pub const HOLDS: Table<(String, Hex), Bytes> = Table::raw("blob_holds", "_system:blobs:hold/{}/{}");
@@ -159,6 +159,18 @@ impl RowBlobs {
         self.blobs
             .uploading(async { self.keep(self.blobs.send(input).await?, options).await })
             .await
+    }
+
+    /// Stores bytes without a hold. If the transaction with the fence fails, call [`RowBlobs::put`].
+    #[net_task::boxed]
+    pub async fn put_fenced(
+        &self,
+        store: &AnyStore,
+        bytes: Bytes,
+        options: &KeepOptions,
+    ) -> Result<(Stored, Fence), BlobsError> {
+        let fence = Fence::read(store).await?;
+        Ok((self.blobs.put(Cursor::new(bytes), options).await?, fence))
     }
 
     /// Makes one blob of parts that are stored already.

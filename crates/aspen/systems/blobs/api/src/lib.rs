@@ -21,6 +21,7 @@
 
 mod client;
 mod error;
+mod fence;
 mod hold;
 pub mod large;
 pub mod limits;
@@ -28,5 +29,6 @@ mod requests;
 
 pub use client::{Attempts, ClusterBlobs, with_blobs};
 pub use error::BlobsError;
+pub use fence::{Fence, SWEEP_FENCE};
 pub use hold::{HOLDS, Hold, RowBlobs, write_hold};
 pub use requests::{HoldBlob, OpenBlobs, Opened, ReleaseBlobs, Released, Rights, each_request};

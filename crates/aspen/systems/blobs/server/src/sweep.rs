@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_api::kv::{KeyValue, Lifetime, ScanKeys};
 use aspen_api::{ApiError, KeyRange, KeyValueStore, Request};
 use aspen_blobs::large::Reference;
-use aspen_blobs::{BlobsError, HOLDS, large};
+use aspen_blobs::{BlobsError, Fence, HOLDS, large};
 use aspen_part::{Site, Tables};
 use aspen_table::{Hex, Table};
 use bytes::Bytes;
@@ -64,7 +64,10 @@ pub(crate) async fn run(site: Site) {
 
 /// Releases the blobs that no row needs. Returns the number of blobs that rows need and no member has.
 pub(crate) async fn release(site: &Site, due: Sweep) -> Result<u64, ApiError> {
-    let read = async { needed(site).await.map_err(BlobsError::from) };
+    let read = async {
+        Fence::advance(&site.store).await?;
+        needed(site).await.map_err(BlobsError::from)
+    };
     let lost = due.release(&site.blobs, read).await?;
     for (name, blob) in lost.iter().take(MAX_LOGGED_BLOBS) {
         tracing::error!(name, %blob, all = lost.len(), "a row needs a blob that no member has");

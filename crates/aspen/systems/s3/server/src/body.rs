@@ -11,13 +11,15 @@ use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
 use aspen_transfers::{Incoming, Outgoing, Reservation, SendError, Transfer, TransferError, wait};
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt};
 use net_blobs::{BlobError, Blobs, KeepOptions, Part};
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256};
 use s3s::dto::{Checksum, ChecksumAlgorithm, StreamingBlob};
 use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders, s3_error};
 use tokio::sync::mpsc;
+
+use crate::rows::ObjectRow;
 
 /// The error for a transfer that gives way to others.
 pub(crate) fn overloaded(error: TransferError) -> S3Error {
@@ -73,19 +75,44 @@ impl Received {
     }
 }
 
+impl Expected {
+    /// Whether the body is so small that it is read into memory first, without a reservation.
+    pub(crate) fn is_small(&self) -> bool {
+        self.bytes.is_some_and(|bytes| (0..=MAX_SMALL_TRANSFER_BYTES as i64).contains(&bytes))
+    }
+}
+
 /// Stores a body as a blob.
 pub(crate) async fn receive(
     blobs: &RowBlobs,
-    mut body: Option<StreamingBlob>,
+    body: Option<StreamingBlob>,
     expected: Expected,
     transfer: Transfer,
 ) -> S3Result<Received> {
-    let bytes = expected.bytes.and_then(|bytes| u64::try_from(bytes).ok());
-    if bytes.is_none_or(|bytes| bytes > MAX_SMALL_TRANSFER_BYTES as u64) {
+    if !expected.is_small() {
+        let bytes = expected.bytes.and_then(|bytes| u64::try_from(bytes).ok());
         let mut reservation = transfer.upload(bytes).await.map_err(overloaded)?;
         return store(blobs, body, expected, Some(&mut reservation)).await;
     }
     // Storing takes a thread, so it begins once the client has sent everything.
+    let SmallBody { contents, md5, checksum } = read_small(body, &expected).await?;
+    let stored = blobs.put(io::Cursor::new(contents), &KeepOptions::named(BLOB_NAME)).await;
+    let (stored, hold) = stored.map_err(failed)?;
+    Ok(Received { data: stored.data, md5, checksum, hold })
+}
+
+/// A body in memory that was checked.
+pub(crate) struct SmallBody {
+    pub(crate) contents: Bytes,
+    pub(crate) md5: [u8; 16],
+    pub(crate) checksum: Option<NamedChecksum>,
+}
+
+/// Reads and checks a body for which [`Expected::is_small`] holds.
+pub(crate) async fn read_small(
+    mut body: Option<StreamingBlob>,
+    expected: &Expected,
+) -> S3Result<SmallBody> {
     let mut whole = Vec::new();
     while let Some(piece) = next_piece(&mut body).await? {
         whole.extend_from_slice(&piece);
@@ -93,8 +120,22 @@ pub(crate) async fn receive(
             return Err(s3_error!(IncompleteBody, "the body is longer than its request says"));
         }
     }
-    let body = StreamingBlob::wrap(stream::iter([Ok::<_, io::Error>(Bytes::from(whole))]));
-    store(blobs, Some(body), expected, None).await
+    let len = whole.len() as i64;
+    check_max_size(expected, len)?;
+    let mut md5 = Md5::new();
+    md5.update(&whole);
+    let md5 = md5.finalize();
+    let mut sums = hashers(expected);
+    sums.update(&whole);
+    let checksum = check(expected, len, &md5, &sums.finalize())?;
+    Ok(SmallBody { contents: whole.into(), md5, checksum })
+}
+
+fn check_max_size(expected: &Expected, len: i64) -> S3Result<()> {
+    match expected.sizes.as_ref().filter(|it| len as u64 > *it.end()) {
+        Some(sizes) => Err(s3_error!(EntityTooLarge, "the file may have {} bytes", sizes.end())),
+        None => Ok(()),
+    }
 }
 
 /// Stores a body as a blob, within a reservation if the body may be large.
@@ -137,9 +178,7 @@ async fn pass(
             md5.update(&piece);
             sums.update(&piece);
             len += piece.len() as i64;
-            if let Some(sizes) = expected.sizes.as_ref().filter(|it| len as u64 > *it.end()) {
-                return Err(s3_error!(EntityTooLarge, "the file may have {} bytes", sizes.end()));
-            }
+            check_max_size(expected, len)?;
             if tell.send(Ok(piece)).await.is_err() {
                 // Why the blob ended is in its own result.
                 return Ok(([0; 16], None));
@@ -217,13 +256,20 @@ fn check(
     Ok(sent)
 }
 
-/// A blob as the body of an answer. Fails if it cannot be read, as long as the client can still hear why.
+/// A range of an object as the body of an answer. Fails if it cannot be read, as long as the client can still
+/// hear why.
 pub(crate) async fn send(
     blobs: &Blobs,
-    data: Part,
+    object: &ObjectRow,
     range: std::ops::Range<u64>,
     reservation: Option<Reservation>,
 ) -> S3Result<StreamingBlob> {
+    if let Some(contents) = &object.inline {
+        let part = contents.get(range.start as usize..range.end as usize);
+        let part = part.ok_or_else(|| s3_error!(InvalidRange))?;
+        return Ok(s3s::Body::from(contents.slice_ref(part)).into());
+    }
+    let data = object.data;
     match Outgoing::start(blobs, data, range, reservation).await {
         // The listener charges a client without a key less for a body of known length.
         Ok(pieces) if data.bytes <= MAX_SMALL_TRANSFER_BYTES as u64 => {

@@ -42,6 +42,14 @@ pub struct Listed {
     pub time_ms: Option<u64>,
 }
 
+/// The contents of an object.
+pub struct Contents {
+    /// Their size, and their blob unless they are inline.
+    pub data: Part,
+    /// The contents of a tiny object, which has no blob.
+    pub inline: Option<Bytes>,
+}
+
 pub(crate) fn failed(error: S3Error) -> ApiError {
     let code = match error.code() {
         S3ErrorCode::NoSuchBucket | S3ErrorCode::NoSuchKey => ErrorCode::NotFound,
@@ -132,11 +140,13 @@ impl Buckets {
         Ok((folders.chain(objects).collect(), page.next))
     }
 
-    /// The blob of an object.
+    /// The contents of an object.
     #[net_task::boxed]
-    pub async fn contents(&self, bucket: &str, name: &str) -> Result<Part, ApiError> {
+    pub async fn contents(&self, bucket: &str, name: &str) -> Result<Contents, ApiError> {
         self.require(Role::Read, bucket)?;
-        Ok(self.catalog.object(bucket, name).await.map_err(failed)?.data)
+        let ObjectRow { data, inline, .. } =
+            self.catalog.object(bucket, name).await.map_err(failed)?;
+        Ok(Contents { data, inline })
     }
 
     /// Stores an object once the sender of its pieces is dropped. To abort, drop this future first.
@@ -161,6 +171,7 @@ impl Buckets {
         let headers = [("content-type".to_owned(), content_type)].into();
         let object = ObjectRow {
             data: received.data,
+            inline: None,
             etag: received.etag(),
             modified_ms: self.catalog.now_ms(),
             properties: Properties { headers, ..Properties::default() },

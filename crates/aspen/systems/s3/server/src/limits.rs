@@ -5,6 +5,9 @@ use core::time::Duration;
 /// Maximum size in bytes of an XML document, such as a list of 1,000 objects to delete. The server reads it
 /// into memory once the signature is checked.
 pub const MAX_S3_DOCUMENT_BYTES: usize = 4 << 20;
+/// Maximum size in bytes of an object whose contents are stored in its row. Every member stores such a row, and
+/// a list of 1,000 objects reads up to 2 MiB more.
+pub const MAX_INLINE_OBJECT_BYTES: usize = 2 << 10;
 /// Time for joining the parts of an upload, after which the answer begins. An error is then part of the answer,
 /// which some clients overlook.
 pub const S3_JOIN_TIMEOUT: Duration = Duration::from_secs(20);

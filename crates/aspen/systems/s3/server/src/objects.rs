@@ -4,9 +4,9 @@ use std::ops::{Range, RangeInclusive};
 
 use aspen_transfers::Transfer;
 use aspen_transfers::limits::MAX_SMALL_TRANSFER_BYTES;
-use data_encoding::BASE64URL_NOPAD;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use hyper::header::HeaderValue;
-use net_blobs::{BlobHash, Blobs};
+use net_blobs::{BlobHash, Blobs, Part};
 use s3s::dto::{
     self, Checksum, CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag,
     GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ListObjectsInput,
@@ -16,13 +16,14 @@ use s3s::dto::{
 };
 use s3s::{S3Result, TrailingHeaders, s3_error};
 
-use crate::body::{Expected, overloaded, receive, send};
+use crate::body::{Expected, SmallBody, overloaded, read_small, receive, send};
 use crate::catalog::Catalog;
 use crate::conditions::{ReadConditions, WriteConditions, exact_time, time};
 use crate::controls::Controls;
 use crate::history::VersionId;
 use crate::listing::{Encoding, Page, Query, name_of};
 use crate::rows::{OBJECTS, ObjectRow, Properties};
+use crate::small::SmallPut;
 
 /// Maximum number of names in one answer.
 const MAX_LISTED: i32 = 1_000;
@@ -137,19 +138,34 @@ impl Writer {
             algorithm: input.checksum_algorithm.as_ref().map(|name| name.as_str().to_owned()),
             trailers,
         };
-        let received = receive(&catalog.row_blobs(&blobs), input.body, expected, transfer).await?;
-        let object = ObjectRow {
-            data: received.data,
-            etag: received.etag(),
+        let row = |data, md5: [u8; 16], checksum| ObjectRow {
+            data,
+            inline: None,
+            etag: HEXLOWER.encode(&md5),
             modified_ms: catalog.now_ms(),
             properties,
             parts: 0,
-            checksum: received.checksum,
+            checksum,
             version: VersionId::default(),
             controls,
         };
-        let id = catalog.put_object(&input.bucket, &input.key, Some(&object), &conditions).await?;
-        received.hold.end().await;
+        let bucket = &input.bucket;
+        let name = &input.key;
+        let (id, object) = if expected.is_small() {
+            let SmallBody { contents, md5, checksum } = read_small(input.body, &expected).await?;
+            let hash = BlobHash::of(&contents, false);
+            let object =
+                row(Part { hash, bytes: contents.len() as u64, is_node: false }, md5, checksum);
+            let put = SmallPut { catalog: &catalog, bucket, name, conditions: &conditions };
+            (put.store(&blobs, object.clone(), contents).await?, object)
+        } else {
+            let received =
+                receive(&catalog.row_blobs(&blobs), input.body, expected, transfer).await?;
+            let object = row(received.data, received.md5, received.checksum);
+            let id = catalog.put_object(bucket, name, Some(&object), &conditions).await?;
+            received.hold.end().await;
+            (id, object)
+        };
         let output = PutObjectOutput {
             e_tag: etag(&object.etag),
             version_id: id.header(),
@@ -218,7 +234,7 @@ pub(crate) async fn get(
     } else {
         None
     };
-    let body = send(blobs, object.data, range.clone(), reservation).await?;
+    let body = send(blobs, &object, range.clone(), reservation).await?;
     let properties = &object.properties;
     let or = |asked: Option<String>, name: &str| asked.or_else(|| header(properties, name));
     let output = GetObjectOutput {
@@ -248,7 +264,7 @@ pub(crate) async fn head(
     input: HeadObjectInput,
 ) -> S3Result<HeadObjectOutput> {
     check_part(input.part_number)?;
-    if !lost(blobs, &[object.data.hash]).await?.is_empty() {
+    if !lost(blobs, object.blob().as_slice()).await?.is_empty() {
         // A client that asks before it uploads then sends the object again.
         return Err(s3_error!(NoSuchKey, "the object's contents are lost"));
     }
@@ -350,6 +366,9 @@ pub(crate) fn limit(asked: Option<i32>) -> S3Result<i32> {
 }
 
 async fn lost(blobs: &Blobs, all: &[BlobHash]) -> S3Result<Vec<BlobHash>> {
+    if all.is_empty() {
+        return Ok(Vec::new());
+    }
     let unsure = |error| s3_error!(ServiceUnavailable, "cannot check the contents now: {error}");
     blobs.lost(all).await.map_err(unsure)
 }
@@ -361,12 +380,13 @@ async fn contents(
     page: &Page<ObjectRow>,
     encoding: &Encoding,
 ) -> S3Result<Vec<Object>> {
-    let hashes: Vec<BlobHash> = page.rows.iter().map(|row| row.value.data.hash).collect();
+    let hashes: Vec<BlobHash> = page.rows.iter().filter_map(|row| row.value.blob()).collect();
     let lost = lost(blobs, &hashes).await?;
+    let is_lost = |object: &ObjectRow| object.blob().is_some_and(|blob| lost.contains(&blob));
     let objects = page.rows.iter().map(|row| Object {
         key: Some(encoding.name(name_of(&row.key))),
         size: Some(row.value.data.bytes as i64),
-        e_tag: etag(if lost.contains(&row.value.data.hash) { LOST_ETAG } else { &row.value.etag }),
+        e_tag: etag(if is_lost(&row.value) { LOST_ETAG } else { &row.value.etag }),
         last_modified: Some(time(row.value.modified_ms)),
         storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
         ..Default::default()

@@ -6,7 +6,8 @@ use aspen_api::Scope;
 use aspen_api::codec::Wire;
 use aspen_auth::s3::{BLOB_NAME, S3Key};
 use aspen_table::{AnyTable, Column, Hex, Table};
-use net_blobs::Part;
+use bytes::Bytes;
+use net_blobs::{BlobHash, Part};
 use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ use crate::controls::{Controls, DefaultRetention, Tags};
 use crate::history::VersionId;
 use crate::listing::name_of;
 use crate::policy::Policy;
+use crate::row_codec::{decode, encode};
 use crate::settings::Block;
 
 /// A bucket, and a name in it.
@@ -34,8 +36,8 @@ pub(crate) const BUCKETS: Table<String, BucketRow> =
         ]);
 /// The latest version of each object, unless that is a delete marker.
 pub(crate) const OBJECTS: Table<Path, ObjectRow> =
-    Table::<Path, ObjectRow>::json("s3_objects", "_system:s3:o:{}/{}")
-        .blobs(BLOB_NAME, |row| vec![row.data.hash.0])
+    Table::<Path, ObjectRow>::with_codec("s3_objects", "_system:s3:o:{}/{}", encode, decode)
+        .blobs(BLOB_NAME, |row| row.blob().iter().map(|blob| blob.0).collect())
         .known_as("object")
         .readers(Scope::Buckets, |(bucket, _), _| bucket)
         .key_columns(2)
@@ -49,8 +51,10 @@ pub(crate) const OBJECTS: Table<Path, ObjectRow> =
         ]);
 /// Delete markers and older versions. `history.rs` explains their names.
 pub(crate) const VERSIONS: Table<Path, VersionRow> =
-    Table::<Path, VersionRow>::json("s3_versions", "_system:s3:v:{}/{}")
-        .blobs(BLOB_NAME, |row| row.object.iter().map(|object| object.data.hash.0).collect())
+    Table::<Path, VersionRow>::with_codec("s3_versions", "_system:s3:v:{}/{}", encode, decode)
+        .blobs(BLOB_NAME, |row| {
+            row.object.iter().filter_map(|object| Some(object.blob()?.0)).collect()
+        })
         .known_as("old version of the object")
         .named_by(|path| format!("{}/{}", path.0, name_of(&path)))
         .readers(Scope::Buckets, |(bucket, _), _| bucket)
@@ -148,8 +152,11 @@ pub(crate) struct Properties {
 /// An object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ObjectRow {
-    /// Its bytes.
+    /// The hash and the size of its contents.
     pub(crate) data: Part,
+    /// The contents, if they are in the row instead of a blob. `row_codec.rs` stores them.
+    #[serde(skip)]
+    pub(crate) inline: Option<Bytes>,
     /// Without quotes.
     pub(crate) etag: String,
     pub(crate) modified_ms: u64,
@@ -164,6 +171,13 @@ pub(crate) struct ObjectRow {
     pub(crate) version: VersionId,
     #[serde(default, skip_serializing_if = "Controls::is_default")]
     pub(crate) controls: Controls,
+}
+
+impl ObjectRow {
+    /// The blob with its contents, unless they are inline.
+    pub(crate) fn blob(&self) -> Option<BlobHash> {
+        self.inline.is_none().then_some(self.data.hash)
+    }
 }
 
 /// A version of an object, or a delete marker.

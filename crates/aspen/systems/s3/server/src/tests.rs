@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_blobs::Fence;
 use aspen_kv::{MemoryStore, Store};
 use aspen_part::testing::SingleNode;
 use aspen_table::{AnyStore, Hex};
@@ -16,7 +17,8 @@ use crate::history::VersionId;
 use crate::rows::{
     BUCKETS, BucketRow, ObjectRow, PARTS, PartRow, Properties, UPLOADS, UploadRow, Versioning,
 };
-use crate::versions;
+use crate::small::SmallPut;
+use crate::{row_codec, versions};
 
 /// A bucket `b`. The clock of its node stands just after midnight.
 async fn bucket(versioning: Versioning, rules: &str) -> Catalog {
@@ -35,10 +37,11 @@ fn data(bytes: u64) -> Part {
     Part { hash: BlobHash([0; 32]), bytes, is_node: false }
 }
 
-/// Stores an object that tests know by its size.
-async fn put(catalog: &Catalog, name: &str, bytes: u64, controls: Controls) {
-    let object = ObjectRow {
+/// An object that tests know by its size.
+fn object(catalog: &Catalog, bytes: u64, controls: Controls) -> ObjectRow {
+    ObjectRow {
         data: data(bytes),
+        inline: None,
         etag: String::new(),
         modified_ms: catalog.now_ms(),
         properties: Properties::default(),
@@ -46,7 +49,11 @@ async fn put(catalog: &Catalog, name: &str, bytes: u64, controls: Controls) {
         checksum: None,
         version: VersionId::default(),
         controls,
-    };
+    }
+}
+
+async fn put(catalog: &Catalog, name: &str, bytes: u64, controls: Controls) {
+    let object = object(catalog, bytes, controls);
     catalog.put_object("b", name, Some(&object), &WriteConditions::default()).await.unwrap();
 }
 
@@ -130,5 +137,46 @@ async fn an_upload_ends_by_a_rule_or_a_week_after_its_last_part() {
         let parts = PARTS.scan().keys(&catalog.0, 9).await.unwrap();
         assert_eq!(parts.into_iter().map(|(id, _)| id).collect::<String>(), ids, "day {day}");
         assert_eq!(UPLOADS.scan().keys(&catalog.0, 9).await.unwrap().len(), ids.len());
+    }
+}
+
+#[tokio::test]
+async fn a_sweep_between_a_blob_and_its_row_fails_the_commit() {
+    let catalog = bucket(Versioning::Off, "").await;
+    let put = SmallPut {
+        catalog: &catalog,
+        bucket: "b",
+        name: "a",
+        conditions: &WriteConditions::default(),
+    };
+    let object = object(&catalog, 1, Controls::default());
+    // The first sweep creates the row of the fence, and the second changes it.
+    for _ in 0..2 {
+        let fence = Fence::read(&catalog.0).await.unwrap();
+        Fence::advance(&catalog.0).await.unwrap();
+        assert!(put.try_commit(&object, Some(fence)).await.unwrap().is_none());
+        assert!(catalog.object("b", "a").await.is_err());
+    }
+    let fence = Fence::read(&catalog.0).await.unwrap();
+    assert!(put.try_commit(&object, Some(fence)).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn inline_contents_stay_with_an_older_version_and_need_no_blob() {
+    let catalog = bucket(Versioning::Enabled, "").await;
+    let conditions = WriteConditions::default();
+    for contents in [&b""[..], b"\0a\0"] {
+        let inline = Some(contents.into());
+        let tiny =
+            ObjectRow { inline, ..object(&catalog, contents.len() as u64, Controls::default()) };
+        let id = catalog.put_object("b", "a", Some(&tiny), &conditions).await.unwrap();
+        put(&catalog, "a", 9, Controls::default()).await;
+        let older = catalog.version("b", "a", Some(id.shown())).await.unwrap();
+        assert_eq!((older.blob(), older.inline.as_deref()), (None, Some(contents)));
+        assert!(catalog.object("b", "a").await.unwrap().blob().is_some());
+
+        let row = row_codec::encode(&tiny).unwrap();
+        assert!(row.ends_with(&[b"}\0", contents].concat()));
+        assert!(row_codec::decode::<ObjectRow>([&row[..], b"x"].concat().into()).is_err());
     }
 }

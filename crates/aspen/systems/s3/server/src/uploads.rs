@@ -154,7 +154,7 @@ pub(crate) async fn copy_part(
     let expected = Expected { bytes: Some((part.end - part.start) as i64), ..Expected::default() };
     // No client can stall a copy.
     let _reservation = transfer.upload(None).await.map_err(overloaded)?;
-    let source = send(blobs, object.data, part, None).await?;
+    let source = send(blobs, &object, part, None).await?;
     let received = store(&catalog.row_blobs(blobs), Some(source), expected, None).await?;
     let part =
         PartRow { data: received.data, etag: received.etag(), modified_ms: catalog.now_ms() };
@@ -285,6 +285,7 @@ impl Upload {
             .map_err(body::failed)?;
         let object = ObjectRow {
             data: stored.data,
+            inline: None,
             etag: tag,
             modified_ms: catalog.now_ms(),
             properties: row.properties,

@@ -6,7 +6,7 @@ use aspen_api::{ApiError, Role, Scope, invalid};
 use aspen_console_ui::limits::PAGE_ROWS;
 use aspen_console_ui::text::when;
 use aspen_console_ui::{Form, Page, PageResult, Person, Visit, done, empty, link, pager, table};
-use aspen_s3::Buckets;
+use aspen_s3::{Buckets, Contents};
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, header};
 use axum::routing::{get, post};
@@ -95,7 +95,11 @@ async fn show(visit: Visit) -> PageResult {
 
 async fn download(visit: Visit, Extension(client): Extension<Client>) -> PageResult {
     let location = Location::of(Scope::Buckets, &visit.query)?;
-    let data = buckets(&visit)?.contents(&location.name, key(&location)?).await?;
+    let Contents { data, inline } =
+        buckets(&visit)?.contents(&location.name, key(&location)?).await?;
+    if let Some(contents) = inline {
+        return aspen_console_ui::download(&location.path, data.bytes, contents.into());
+    }
     let memory = transfer(client).download(data.bytes).await.map_err(unavailable)?;
     send_part(&visit, memory, data, &location.path).await
 }
@@ -136,7 +140,7 @@ async fn delete(visit: Visit, form: Form) -> PageResult {
     let location = Location::of(Scope::Buckets, &form)?;
     location.require_write(&visit)?;
     let buckets = buckets(&visit)?;
-    let bytes = buckets.contents(&location.name, key(&location)?).await?.bytes;
+    let bytes = buckets.contents(&location.name, key(&location)?).await?.data.bytes;
     location.confirm_deletion(&form, bytes, |page| with_command(page, "rm", &location))?;
     buckets.delete(&location.name, key(&location)?).await?;
     location.done("Deleted")

@@ -6,7 +6,7 @@ use net_types::{AtCapacity, PeerAddr, QuotaExceeded};
 
 use crate::codec::DecodeError;
 use crate::limits::MAX_ERROR_MESSAGE_BYTES;
-use crate::{numbers, record};
+use crate::{Revision, numbers, record};
 
 numbers! {
     /// What the caller can do about an error.
@@ -136,6 +136,9 @@ record! {
     }
 }
 
+/// The message of [`ApiError::compacted`] before the revision.
+const COMPACTED: &str = "the revision is no longer kept; the oldest that is kept is ";
+
 /// An `INVALID_REQUEST` error.
 pub fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
@@ -150,6 +153,16 @@ impl ApiError {
             message.truncate(end);
         }
         Self { code, message, leader_hint: None }
+    }
+
+    /// The answer to a read of a revision that is no longer kept.
+    pub fn compacted(oldest: Revision) -> Self {
+        Self::new(ErrorCode::Compacted, format!("{COMPACTED}{oldest}"))
+    }
+
+    /// The oldest revision at which the read would succeed, if this error is from [`ApiError::compacted`].
+    pub fn oldest_kept(&self) -> Option<Revision> {
+        self.message.strip_prefix(COMPACTED)?.parse().ok().map(Revision)
     }
 
     /// The answer of a node that does not lead.

@@ -6,9 +6,9 @@ use core::str::FromStr;
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::RESERVED_PREFIXES;
 use crate::codec::{Bounded, DecodeError, Input, Wire};
 use crate::limits::{GENERATED_LEASE_ID_BASE, MAX_KEY_BYTES, MAX_LEASE_ID, MAX_SERVICE_KEY_BYTES};
+use crate::{RESERVED_PREFIXES, is_reserved_key};
 
 /// Why bytes are not a key or a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -41,9 +41,8 @@ fn checked(bytes: Bytes) -> Result<Bytes, KeyError> {
 
 /// The same, and only services have the longest ones.
 fn of_its_owner(bytes: Bytes) -> Result<Bytes, KeyError> {
-    let is_reserved = || RESERVED_PREFIXES.iter().any(|name| bytes.starts_with(name.as_bytes()));
     match bytes.len() {
-        len if len > MAX_KEY_BYTES && !is_reserved() => Err(KeyError::TooLong(len)),
+        len if len > MAX_KEY_BYTES && !is_reserved_key(&bytes) => Err(KeyError::TooLong(len)),
         _ => checked(bytes),
     }
 }
@@ -237,7 +236,12 @@ impl KeyRange {
     /// Whether it can hold a key that starts with `prefix`.
     pub fn reaches(&self, prefix: &[u8]) -> bool {
         self.end().is_none_or(|end| end > prefix)
-            && prefix_end(prefix).is_none_or(|last| *self.start < *last)
+            && (*self.start < *prefix || self.start.starts_with(prefix))
+    }
+
+    /// Whether it lies within one reserved prefix, and so holds no key of users.
+    pub fn is_reserved(&self) -> bool {
+        RESERVED_PREFIXES.iter().any(|prefix| self.is_within(prefix.as_bytes()))
     }
 }
 

@@ -40,7 +40,7 @@ pub use frame::{
 pub use key::{Extent, Key, KeyError, KeyRange, LeaseId, MemberId, Prefix, Revision};
 pub use key_set::KeySet;
 pub use lineage::{Lineage, Sponsor};
-pub use needs::{Action, Needs, Over, RESERVED_PREFIXES, Right};
+pub use needs::{Action, Needs, Over, RESERVED_PREFIXES, Right, is_reserved_key};
 pub use net_types::UnixMillis;
 pub use net_wire::{MeshTicket, choice, numbers, record, schema as codec};
 pub use number::{Level, Number, family};

@@ -31,6 +31,13 @@ pub const RESERVED_PREFIXES: [&str; 17] = [
     "_deploy:",
 ];
 
+/// Whether a key starts with one of the [`RESERVED_PREFIXES`], and so is a row of a system.
+pub fn is_reserved_key(key: &[u8]) -> bool {
+    // The store asks for each write, and the first byte rules out most prefixes.
+    let mut prefixes = RESERVED_PREFIXES.iter().map(|prefix| prefix.as_bytes());
+    prefixes.any(|prefix| key.first() == prefix.first() && key.starts_with(prefix))
+}
+
 /// What a caller must be allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Needs<'a> {

@@ -61,7 +61,7 @@ impl Cluster {
             consistency: Consistency::Linearizable,
             should_include_previous: has_previous,
             wait_ms: MAX_WATCH_WAIT.as_millis() as u64,
-            ..ReadChanges::since(range, Revision(from))
+            ..ReadChanges::visible(range, Revision(from))
         });
         Ok(Watch { cluster: self.clone(), pages, read: VecDeque::new() })
     }

@@ -149,6 +149,7 @@ fn adds_data(command: &Command) -> bool {
         Command::KeepAlive { .. }
         | Command::LeaseRevoke { .. }
         | Command::Compact { .. }
+        | Command::Trim { .. }
         | Command::Step { .. }
         | Command::Tick {} => false,
     }

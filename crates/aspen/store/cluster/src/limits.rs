@@ -99,10 +99,12 @@ pub const READ_LEASE: Duration = Duration::from_millis(140);
 /// Time for which the answer to a change waits until the member that the client asked has applied the change
 /// too.
 pub const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
-/// History takes at most one of so many parts of the free space on the leader's disk. Otherwise a writer that
-/// only replaces its own data, such as the log of a job, could fill a small disk.
+/// The history of users' keys takes at most one of so many parts of the free space on the leader's disk.
+/// Otherwise a writer that only replaces its own data could fill a small disk.
 pub const HISTORY_DISK_PARTS: u64 = 8;
-/// Bytes of history that are kept while the data disk is almost full.
+/// The same for the history of systems' rows, such as the log of a job.
+pub const SYSTEM_HISTORY_DISK_PARTS: u64 = 16;
+/// Bytes of each history that are kept while the data disk is almost full.
 pub const LOW_DISK_HISTORY_BYTES: u64 = 1 << 20;
 /// Bytes of a command, or of an append, that a node still takes when its reserve is nearly used up: enough
 /// for the deletion of a range and for a compaction, of which the last piece holds thousands.

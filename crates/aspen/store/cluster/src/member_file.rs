@@ -2,7 +2,7 @@
 //! to that node.
 //!
 //! ```text
-//! magic "ASPENMBR" · version u32 = 7 · record · CRC-32 of everything before it
+//! magic "ASPENMBR" · `ROWS_VERSION` u32 · record · CRC-32 of everything before it
 //! ```
 //!
 //! Invariant: the file is replaced as a whole, and is durable once [`MemberFile::write`] returns.
@@ -125,7 +125,7 @@ fn decode(bytes: Bytes) -> Result<MemberRecord, DecodeError> {
 /// Whether a data folder has rows that this version no longer reads. Changes no file.
 pub fn has_older_rows(folder: &Path) -> bool {
     // The start reports a file that cannot be read.
-    let read = std::fs::read(folder.join(NAME)).map(|bytes| decode(bytes.into()));
+    let read = net_disk::encryption::read(&folder.join(NAME)).map(|bytes| decode(bytes.into()));
     matches!(read, Ok(Err(DecodeError::UnknownVersion(found))) if u32::from(found) < ROWS_VERSION)
 }
 
@@ -221,7 +221,7 @@ mod tests {
         let bytes = encode(&sample());
         let zeros = "00".repeat(31);
         let expected = format!(
-            "415350454e4d42520900000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00 0000"
+            "415350454e4d42520a00000003 05{zeros} ac02 06 07 01 01 04 02 09 01{zeros} 01047f000001010000 08 00 0a 0b 010c 010d 00 0000"
         );
         let expected = expected.replace(' ', "");
         let hex = data_encoding::HEXLOWER.encode(&bytes);

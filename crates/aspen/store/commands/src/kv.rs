@@ -305,7 +305,11 @@ async fn get(session: &Session, read: ReadKey) -> Result<Outcome, Failure> {
         return value(client, &key, found, session.globals.json).await;
     }
     let origin = GetKeyOrigin { key: key.clone(), revision: Some(found.revision) };
-    let origin = client.send(origin).await?.source.unwrap_or("local".into());
+    let origin = match client.send(origin).await {
+        // Origins are rows of a system, whose history is shorter than that of the key.
+        Err(error) if error.code == aspen_api::ErrorCode::Compacted => "unknown".into(),
+        origin => origin?.source.unwrap_or("local".into()),
+    };
     let outcome = value(client, &key, found, session.globals.json).await?;
     Ok(outcome.with("origin", &origin).with_note(format!("origin: {origin}")))
 }

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The same entries on the same tables give the same bytes, on every backend.
 //! - A rejected command changes nothing.
-//! - Every change of an entry is listed in that entry's row in the table `Changes`.
+//! - Every change of an entry is listed in that entry's row of changes, in the history of its key.
 //! - Log time never goes back. An entry with an older timestamp is applied at the newest one.
 //! - Cleanup is bounded. An entry removes at most [`EXPIRED_PER_ENTRY`] expired rows, and a [`Command::Tick`]
 //!   at most [`REMOVED_PER_TICK`] rows. Both remove at most [`ENDED_PER_ENTRY`] keys of ended leases.
@@ -22,8 +22,8 @@ use crate::lifetime::load_lease;
 use crate::limits::{MAX_LEASE_KEYS, MAX_LOG_TIME_MS, REMOVED_PER_TICK};
 use crate::quotas::Ledger;
 use crate::{
-    Command, Fault, Header, Proposal, ReadTables, Reply, Rows, StateError, StepResult, TableId,
-    TickResult, WriteTables,
+    Command, Fault, Header, HistoryKind, Proposal, ReadTables, Reply, Rows, StateError, StepResult,
+    TableId, TickResult, WriteTables,
 };
 
 /// The feature level from which on a lease ends with all its keys in one entry.
@@ -56,8 +56,8 @@ pub struct Applier<'t, T> {
     pub(crate) key_scratch: Vec<u8>,
     /// A row being composed.
     pub(crate) row_scratch: Vec<u8>,
-    /// What the entry has changed so far, as its row of changes will have it.
-    pub(crate) changes: Vec<u8>,
+    /// What the entry has changed so far, as its rows of changes will have it, by [`HistoryKind`].
+    pub(crate) changes: [Vec<u8>; 2],
     /// Bytes of these changes that do not count towards the entry's transaction.
     pub(crate) removed_bytes: usize,
     /// Keys of ended leases that the entry may still delete beside its budget. `None` below the feature level
@@ -71,7 +71,7 @@ pub struct Applier<'t, T> {
 pub(crate) struct Savepoint<T> {
     tables: T,
     header: Header,
-    changes: usize,
+    changes: [usize; 2],
     ledger: Ledger,
 }
 
@@ -85,7 +85,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             header,
             key_scratch: Vec::new(),
             row_scratch: Vec::new(),
-            changes: Vec::new(),
+            changes: Default::default(),
             removed_bytes: 0,
             lease_budget: None,
             ledger: Ledger::default(),
@@ -116,14 +116,17 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             | Command::LeaseRevoke { .. }
             | Command::KeepAlive { .. }
             | Command::Compact { .. }
+            | Command::Trim { .. }
             | Command::Step { .. } => EXPIRED_PER_ENTRY,
         };
         let ends_whole_leases = self.header.level >= ATOMIC_LEASE_EXPIRY;
         self.lease_budget = ends_whole_leases.then_some(ENDED_PER_ENTRY);
         self.remove_due(&mut budget)?;
-        self.removed_bytes = if ends_whole_leases { self.changes.len() } else { 0 };
+        self.removed_bytes = if ends_whole_leases { self.changed_bytes() } else { 0 };
         let reply = self.answer(proposal, &mut budget)?;
-        self.put_changes(proposal.wall)?;
+        for kind in HistoryKind::ALL {
+            self.put_changes(*kind, proposal.wall)?;
+        }
         self.put_usage()?;
         Ok(reply)
     }
@@ -150,25 +153,38 @@ impl<'t, T: WriteTables> Applier<'t, T> {
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let tables = self.tables.clone();
         let header = self.header.clone();
-        Savepoint { tables, header, changes: self.changes.len(), ledger: self.ledger.clone() }
+        let changes = self.changes.each_ref().map(Vec::len);
+        Savepoint { tables, header, changes, ledger: self.ledger.clone() }
     }
 
     pub(crate) fn roll_back(&mut self, to: Savepoint<T>) {
         (*self.tables, self.header, self.ledger) = (to.tables, to.header, to.ledger);
-        self.changes.truncate(to.changes);
+        for (changes, len) in self.changes.iter_mut().zip(to.changes) {
+            changes.truncate(len);
+        }
     }
 
-    /// Ends an entry that changed something.
-    fn put_changes(&mut self, wall: Option<UnixMillis>) -> Result<(), Fault<T>> {
-        if self.changes.is_empty() {
+    /// Bytes of the entry's changes so far.
+    pub(crate) fn changed_bytes(&self) -> usize {
+        self.changes.iter().map(Vec::len).sum()
+    }
+
+    /// Writes the entry's row of changes in one history, if it has changed keys of that history.
+    fn put_changes(&mut self, kind: HistoryKind, wall: Option<UnixMillis>) -> Result<(), Fault<T>> {
+        let changes = &mut self.changes[kind as usize];
+        if changes.is_empty() {
             return Ok(());
         }
+        let log_time_ms = self.header.log_time_ms;
+        let history = self.header.history_mut(kind);
+        history.written_rows += 1;
+        history.last_row = self.revision;
         self.row_scratch.clear();
-        put_stamp(self.header.log_time_ms, wall, &mut self.row_scratch);
-        self.row_scratch.append(&mut self.changes);
+        put_stamp(log_time_ms, wall, history.written_rows, &mut self.row_scratch);
+        self.row_scratch.append(changes);
         let row_key = self.revision.0.to_be_bytes();
-        self.header.history_bytes += (row_key.len() + self.row_scratch.len()) as u64;
-        self.tables.put_row(TableId::Changes, &row_key, &self.row_scratch)
+        history.bytes += (row_key.len() + self.row_scratch.len()) as u64;
+        self.tables.put_row(kind.table(), &row_key, &self.row_scratch)
     }
 
     /// Passes over the entry at log index `revision`, which holds no command.
@@ -207,6 +223,7 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             Command::LeaseRevoke { request } => self.revoke_lease(request.lease_id, reach, budget),
             Command::KeepAlive { leases } => self.keep_alive(leases, reach),
             Command::Compact { request } => Ok(self.compact(request.revision)),
+            Command::Trim { history, through } => Ok(self.trim(*history, *through)),
             Command::Step { level } => Ok(self.step_to(*level)),
             Command::Tick {} => self.tick(budget),
         }
@@ -223,13 +240,28 @@ impl<'t, T: WriteTables> Applier<'t, T> {
             let message = "a revision that is not reached yet cannot be compacted to";
             return refused(ErrorCode::InvalidRequest, message);
         }
-        self.header.oldest_revision = self.header.oldest_revision.max(oldest);
-        let result = CompactResult { oldest_revision: self.header.oldest_revision };
-        Reply::Compact { result }
+        for kind in HistoryKind::ALL {
+            self.header.history_mut(*kind).compact(oldest, oldest);
+        }
+        Reply::Compact {
+            result: CompactResult { oldest_revision: self.header.users.oldest_revision },
+        }
+    }
+
+    fn trim(&mut self, kind: HistoryKind, through: Revision) -> Reply {
+        if through >= self.revision {
+            let message = "a revision that is not reached yet cannot be trimmed";
+            return refused(ErrorCode::InvalidRequest, message);
+        }
+        let history = self.header.history_mut(kind);
+        history.compact(through, Revision(through.0 + 1));
+        Reply::Compact { result: CompactResult { oldest_revision: history.oldest_revision } }
     }
 
     fn tick(&mut self, budget: &mut usize) -> Result<Reply, Fault<T>> {
-        self.sweep(budget)?;
+        for kind in HistoryKind::ALL {
+            self.sweep(*kind, budget)?;
+        }
         let removed = (REMOVED_PER_TICK - *budget) as u32;
         let is_more = self.is_backlogged() || self.header.is_sweeping();
         Ok(Reply::Tick { result: TickResult { removed, is_more } })

@@ -19,13 +19,13 @@ use aspen_api::codec::{DecodeError, Input, Wire, put_varint, within};
 use aspen_api::kv::{Compact, Lifetime, Transact, TransactionOperation, WriteOperation};
 use aspen_api::lease::{LeaseGrant, LeaseRevoke};
 use aspen_api::limits::MAX_KEPT_ALIVE;
-use aspen_api::{ApiError, KeySet, LeaseId, Level, Request, RequestId, choice};
+use aspen_api::{ApiError, KeySet, LeaseId, Level, Request, RequestId, Revision, choice};
 use bytes::Bytes;
 use net_types::UnixMillis;
 use net_types::limits::MAX_COMMAND_BYTES;
 use thiserror::Error;
 
-use crate::{Reply, TeamQuota};
+use crate::{HistoryKind, Reply, TeamQuota};
 
 const PROPOSAL_VERSION: u8 = 1;
 
@@ -58,7 +58,7 @@ choice! {
             /// The leases.
             leases: Vec<LeaseId> [MAX_KEPT_ALIVE],
         } = 4,
-        /// Gives up the history before a revision.
+        /// Gives up both histories before a revision.
         Compact {
             /// The oldest revision to keep.
             request: Compact,
@@ -70,6 +70,13 @@ choice! {
         } = 6,
         /// Moves log time and removes a bounded number of expired keys and compacted versions.
         Tick {} = 7,
+        /// Gives up the oldest changes of one history, and the versions that they superseded.
+        Trim {
+            /// The history.
+            history: HistoryKind,
+            /// The last revision whose changes are given up. The state after it stays readable.
+            through: Revision,
+        } = 8,
     }
 }
 
@@ -119,6 +126,7 @@ impl Command {
             | Self::LeaseRevoke { .. }
             | Self::KeepAlive { .. }
             | Self::Compact { .. }
+            | Self::Trim { .. }
             | Self::Tick {} => Level::FIRST,
         }
     }
@@ -143,9 +151,11 @@ impl Command {
                 })
             }
             Self::LeaseGrant { .. } | Self::KeepAlive { .. } => true,
-            Self::LeaseRevoke { .. } | Self::Compact { .. } | Self::Step { .. } | Self::Tick {} => {
-                false
-            }
+            Self::LeaseRevoke { .. }
+            | Self::Compact { .. }
+            | Self::Trim { .. }
+            | Self::Step { .. }
+            | Self::Tick {} => false,
         }
     }
 }

@@ -136,7 +136,7 @@ fn check_scans<T: ReadTables, U: ReadTables>(theirs: &T, ours: &U) {
     let theirs = View::open(theirs, 0).expect("view");
     let ours = View::open(ours, 0).expect("view");
     let newest = ours.header().applied_revision.0;
-    let oldest = ours.header().oldest_revision.0;
+    let oldest = ours.header().users.oldest_revision.0;
     let orders = [Order::Ascending, Order::Descending];
     for (at, order) in
         [newest, newest.midpoint(oldest), oldest].into_iter().zip(orders.iter().cycle())

@@ -38,7 +38,7 @@ pub enum ReadError<E> {
     #[error(transparent)]
     State(#[from] StateError<E>),
     /// The revision is no longer kept.
-    #[error("the revision is no longer kept; the oldest that is kept is {oldest}")]
+    #[error("{}", ApiError::compacted(*.oldest).message)]
     Compacted {
         /// The oldest revision that can be read.
         oldest: Revision,
@@ -70,7 +70,7 @@ impl<E: core::error::Error + 'static> From<ReadError<E>> for ApiError {
             ReadError::State(_) => {
                 return Self::new(ErrorCode::InternalError, "the node's store failed");
             }
-            ReadError::Compacted { .. } => ErrorCode::Compacted,
+            ReadError::Compacted { oldest } => return Self::compacted(*oldest),
             ReadError::NotReached { .. } => ErrorCode::ServiceUnavailable,
             ReadError::InvalidToken => ErrorCode::InvalidToken,
             ReadError::TooLarge { .. } => ErrorCode::TooLarge,

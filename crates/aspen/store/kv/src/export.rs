@@ -8,10 +8,11 @@ use bytes::Bytes;
 
 use crate::layout::{HEADER_KEY, ItemMeta};
 use crate::rows::{Fault, Rows};
-use crate::{Header, ReadTables, TableId};
+use crate::{Header, History, ReadTables, TableId};
 
 /// The tables of the history. A restored store begins without one.
-const HISTORY_TABLES: [TableId; 3] = [TableId::History, TableId::Changes, TableId::Marks];
+const HISTORY_TABLES: [TableId; 4] =
+    [TableId::History, TableId::Changes, TableId::SystemChanges, TableId::Marks];
 
 /// A row of one of the store's own tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,11 +96,9 @@ impl Header {
     pub fn restored(self, revision: Revision) -> Self {
         Self {
             applied_revision: revision,
-            oldest_revision: revision,
-            oldest_change: revision,
+            users: History::starting_at(revision),
+            systems: History::starting_at(revision),
             last_mark_ms: 0,
-            history_count: 0,
-            history_bytes: 0,
             ..self
         }
     }

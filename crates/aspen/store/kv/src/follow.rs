@@ -11,8 +11,9 @@ use aspen_api::kv::{ChangesResult, Consistency, ReadChanges};
 use aspen_api::limits::MAX_WATCH_WAIT;
 use aspen_api::{ApiError, ErrorCode, Revision};
 
+use crate::changes::ChangeRows;
 use crate::layout::Changes;
-use crate::{Fault, Header, ReadTables, ReplicatedState, Rows, TableId, Watchers};
+use crate::{Fault, Header, HistoryKind, ReadTables, ReplicatedState, Watchers};
 
 /// Answers a request for changes as soon as there is one, after a compaction, or when its time is up.
 pub(crate) async fn read_changes<S: ReplicatedState>(
@@ -20,7 +21,7 @@ pub(crate) async fn read_changes<S: ReplicatedState>(
     mut read: ReadChanges,
 ) -> Result<ChangesResult, ApiError> {
     let wait = Duration::from_millis(core::mem::take(&mut read.wait_ms)).min(MAX_WATCH_WAIT);
-    if wait.is_zero() {
+    if wait.is_zero() || read.limit == Some(0) {
         return state.read(read).await;
     }
     let mut time = pin!(state.pause(wait));
@@ -72,13 +73,13 @@ pub fn wake_watchers<T: ReadTables>(
     after: Revision,
     watchers: &Watchers,
 ) -> Result<(), Fault<T>> {
-    if header.oldest_change.0 > after.0 + 1 {
+    if header.users.first_row.max(header.systems.first_row).0 > after.0 + 1 {
         // These entries have also removed some of their own changes, so the waiters may have missed one.
         watchers.wake_all();
     }
     if !watchers.is_empty() {
-        for row in tables.rows(TableId::Changes, &(after.0 + 1).to_be_bytes(), None)? {
-            let (row_key, row) = row?;
+        let mut rows = ChangeRows::open((tables, header), HistoryKind::ALL, Revision(after.0 + 1))?;
+        while let Some((row_key, row)) = rows.next_row()? {
             let changes = Changes::split(row_key.as_ref(), row.as_ref())?;
             let revision = changes.revision;
             let keys: Result<Vec<_>, _> =
@@ -86,6 +87,7 @@ pub fn wake_watchers<T: ReadTables>(
             watchers.wake(revision, keys?);
         }
     }
-    watchers.advance(header.applied_revision, header.oldest_revision);
+    watchers
+        .advance(header.applied_revision, [header.users.first_change, header.systems.first_change]);
     Ok(())
 }

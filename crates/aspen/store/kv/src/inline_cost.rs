@@ -43,7 +43,7 @@ pub fn quick_cost<T: ReadTables>(
     }
     match &proposal.command {
         Command::Transact { request } => transaction_cost(tables, header, request),
-        Command::Compact { .. } | Command::Step { .. } => Some(1),
+        Command::Compact { .. } | Command::Trim { .. } | Command::Step { .. } => Some(1),
         Command::LeaseGrant { .. }
         | Command::LeaseRevoke { .. }
         | Command::KeepAlive { .. }

@@ -11,7 +11,7 @@ use crate::layout::{
     unescape,
 };
 use crate::quotas::{Owner, TeamUsage, Usage};
-use crate::{Fault, Header, ReadTables, Rows, StateError, TableId, load_header};
+use crate::{Fault, Header, HistoryKind, ReadTables, Rows, StateError, TableId, load_header};
 
 /// Rows of one table by key.
 type Table = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -72,12 +72,12 @@ fn check_live<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault<T>
 /// Intervals of a key hold a revision each and do not overlap, the newest version's included.
 fn check_history<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault<T>> {
     let history = all(tables, TableId::History)?;
-    assert_eq!(history.len() as u64, header.history_count, "superseded versions");
-    let size = |table: &Table| table.iter().map(|(key, row)| key.len() + row.len()).sum::<usize>();
-    let changes = all(tables, TableId::Changes)?;
-    let bytes = (size(&history) + size(&changes)) as u64;
-    assert_eq!(bytes, header.history_bytes, "bytes of superseded versions and changes");
-    check_changes(&history, &changes, header)?;
+    for kind in HistoryKind::ALL {
+        // No reserved prefix has a zero byte, so an escaped key begins with the same prefix as its key.
+        let mut versions = history.clone();
+        versions.retain(|row_key, _| HistoryKind::of(row_key) == *kind);
+        check_changes(*kind, &versions, &all(tables, kind.table())?, header)?;
+    }
     let mut ends = BTreeMap::<Vec<u8>, Revision>::new();
     let mut key = Vec::new();
     for (row_key, row) in &history {
@@ -99,17 +99,25 @@ fn check_history<T: ReadTables>(tables: &T, header: &Header) -> Result<(), Fault
 
 /// Each superseded version is named by one change, which removes it when it is compacted.
 fn check_changes<E>(
+    kind: HistoryKind,
     history: &Table,
     changes: &Table,
     header: &Header,
 ) -> Result<(), StateError<E>> {
+    let sums = header.history(kind);
+    let size = |table: &Table| table.iter().map(|(key, row)| key.len() + row.len()).sum::<usize>();
+    assert_eq!(history.len() as u64, sums.versions, "superseded versions");
+    assert_eq!((size(history) + size(changes)) as u64, sums.bytes, "bytes of versions and changes");
+    assert_eq!(changes.len() as u64, sums.revisions(), "rows of changes");
     let mut named = 0;
     let mut row_key = Vec::new();
-    for (revision, row) in changes {
+    for (number, (revision, row)) in (sums.swept_rows + 1..).zip(changes) {
         let row = Changes::split(revision, row)?;
-        assert!(row.revision >= header.oldest_change, "changes before the first");
+        assert!((sums.first_row..=sums.last_row).contains(&row.revision), "changes out of bounds");
+        assert_eq!(row.number, number, "the number of a row of changes");
         for change in row {
             let change = change?;
+            assert_eq!(HistoryKind::of(change.key), kind, "a change in the other history");
             if change.history_bytes == 0 {
                 continue;
             }

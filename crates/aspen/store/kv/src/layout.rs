@@ -4,7 +4,7 @@
 //! Meta        "header"                                -> Header
 //! Live        key                                     -> item
 //! History     escaped key · 00 01 · ended revision be -> item
-//! Changes     revision be                             -> log time LEB128 · changes in order
+//! Changes     revision be                             -> log time · row number (LEB128) · changes in order
 //! Expiry      deadline be · 00 · key                  -> (empty)
 //!             deadline be · 01 · lease id be          -> (empty)
 //! Marks       log time be                             -> revision be
@@ -14,6 +14,7 @@
 //! ClientAges  last write be · client [16]             -> (empty)
 //! Replies     client [16] · slot u8                   -> counter LEB128 · revision LEB128 · Reply
 //! Usage       team be; 0 for all teams                -> TeamUsage
+//! SystemChanges                                          as Changes, for reserved keys
 //!
 //! change      kind u8 · revisions that the value before had ended by then (LEB128)
 //!             · bytes of the value before in the history (LEB128) · key length LEB128 · key
@@ -31,19 +32,19 @@ use aspen_api::limits::MAX_SERVICE_KEY_BYTES;
 use aspen_api::{ClientId, Key, LeaseId, Level, Revision, UnixMillis, record};
 use bytes::Bytes;
 
-use crate::TableId;
 use crate::limits::MAX_LEASE_OWNER_BYTES;
 use crate::quotas::Owner;
+use crate::{History, TableId};
 
 /// Key of the only row of `Meta`.
 pub(crate) const HEADER_KEY: &[u8] = b"header";
 /// The version of all layouts in this file.
-pub(crate) const LAYOUT_VERSION: u8 = 2;
+pub(crate) const LAYOUT_VERSION: u8 = 3;
 
 record! {
     /// What the store knows of itself: one row, read before a batch and written after it.
     pub struct Header {
-        /// The version of all layouts, 2.
+        /// The version of all layouts, 3.
         pub layout_version: u8,
         /// The feature level of the cluster.
         pub level: Level,
@@ -51,10 +52,10 @@ record! {
         pub applied_revision: Revision,
         /// The newest stamp applied, in Unix milliseconds.
         pub log_time_ms: u64,
-        /// The oldest revision that can be read.
-        pub oldest_revision: Revision,
-        /// No revision before this one has a row of changes.
-        pub oldest_change: Revision,
+        /// The history of users' keys.
+        pub users: History,
+        /// The history of systems' rows.
+        pub systems: History,
         /// The earliest deadline, `u64::MAX` if nothing expires; 0 for a revoked lease.
         pub next_deadline_ms: u64,
         /// The newest mark, 0 if there was none.
@@ -63,10 +64,6 @@ record! {
         pub key_count: u64,
         /// Leases, ended ones included until their keys are removed.
         pub lease_count: u64,
-        /// Superseded versions.
-        pub history_count: u64,
-        /// Bytes of their rows and of the rows of changes.
-        pub history_bytes: u64,
         /// Clients whose answers are remembered.
         pub client_count: u64,
         /// No remembered client wrote last before this.
@@ -102,14 +99,12 @@ impl Default for Header {
             level: Level::FIRST,
             applied_revision: Revision(0),
             log_time_ms: 0,
-            oldest_revision: Revision(0),
-            oldest_change: Revision(0),
+            users: History::starting_at(Revision(0)),
+            systems: History::starting_at(Revision(0)),
             next_deadline_ms: u64::MAX,
             last_mark_ms: 0,
             key_count: 0,
             lease_count: 0,
-            history_count: 0,
-            history_bytes: 0,
             client_count: 0,
             oldest_client_ms: u64::MAX,
             forgotten_revision: Revision(0),
@@ -311,9 +306,15 @@ impl ChangeRow<'_> {
 const HAS_DATE: u64 = 1 << 63;
 
 /// Begins a row of changes.
-pub(crate) fn put_stamp(log_time_ms: u64, wall: Option<UnixMillis>, out: &mut Vec<u8>) {
+pub(crate) fn put_stamp(
+    log_time_ms: u64,
+    wall: Option<UnixMillis>,
+    number: u64,
+    out: &mut Vec<u8>,
+) {
     put_varint(log_time_ms | wall.map_or(0, |_| HAS_DATE), out);
     wall.iter().for_each(|wall| put_varint(wall.0, out));
+    put_varint(number, out);
 }
 
 /// A row of changes: the log time of its revision, and the changes.
@@ -323,6 +324,8 @@ pub(crate) struct Changes<'r> {
     pub(crate) log_time_ms: u64,
     /// The wall clock at that moment, in Unix milliseconds.
     pub(crate) date_ms: u64,
+    /// The row's number in its history. Revisions cannot serve as a count: the other history uses some.
+    pub(crate) number: u64,
     rest: &'r [u8],
 }
 
@@ -334,7 +337,8 @@ impl<'r> Changes<'r> {
         let log_time_ms = stamp & !HAS_DATE;
         let date_ms = if stamp & HAS_DATE == 0 { Some(stamp) } else { take_varint(&mut row) };
         let date_ms = date_ms.ok_or(damaged)?;
-        Ok(Self { revision: Revision(revision), log_time_ms, date_ms, rest: row })
+        let number = take_varint(&mut row).ok_or(damaged)?;
+        Ok(Self { revision: Revision(revision), log_time_ms, date_ms, number, rest: row })
     }
 
     fn take(&mut self) -> Option<ChangeRow<'r>> {
@@ -495,15 +499,15 @@ mod tests {
             history_bytes: 7,
             key: b"k",
         };
-        row = vec![5];
+        row = vec![5, 9];
         change.put(Revision(300), &mut row);
-        assert_eq!(row, [5, 3, 2, 7, 1, b'k']);
+        assert_eq!(row, [5, 9, 3, 2, 7, 1, b'k']);
         let changes = Changes::split(&300u64.to_be_bytes(), &row).unwrap();
-        assert_eq!((changes.revision, changes.log_time_ms), (Revision(300), 5));
+        assert_eq!((changes.revision, changes.log_time_ms, changes.number), (Revision(300), 5, 9));
         assert_eq!(changes.collect::<Vec<_>>(), [Ok(change)]);
         let header = Header::default().to_bytes();
         let top = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-        let expected = [&[2, 1, 0, 0, 0, 0][..], &top, &[0; 6], &top, &[0]].concat();
+        let expected = [&[3, 1, 0, 0][..], &[0; 16], &top, &[0; 4], &top, &[0]].concat();
         assert_eq!(header, expected);
     }
 

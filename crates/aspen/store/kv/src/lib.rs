@@ -10,6 +10,7 @@
 //! For the formats, see `layout.rs` (rows), [`Proposal`] (log entries) and [`snapshot`].
 
 mod applier;
+mod changes;
 mod command;
 mod compare;
 pub mod conformance;
@@ -17,6 +18,7 @@ mod dedup;
 mod error;
 pub mod export;
 mod follow;
+mod history;
 mod inline_cost;
 mod intercepted;
 mod invariants;
@@ -47,12 +49,13 @@ pub use applier::{Applier, load_header};
 pub use command::{Command, Mutation, Proposal, ProposalError};
 pub use error::{ReadError, StateError};
 pub use follow::wake_watchers;
+pub use history::{History, HistoryKind};
 pub use inline_cost::quick_cost;
 pub use intercepted::Intercepted;
 pub use invariants::check_invariants;
 pub use layout::Header;
 pub use log_clock::LogClock;
-pub use maintenance::{HistoryPolicy, maintenance, may_be_due, next_maintenance_ms};
+pub use maintenance::{HistoryPolicy, Holds, maintenance, may_be_due, next_maintenance_ms};
 pub use memory_store::MemoryStore;
 pub use quotas::{TeamQuota, TeamUsage, Usage};
 pub use replicated_state::{ReplicatedState, Store, kept_alive};

@@ -68,12 +68,19 @@ pub const REMOVED_PER_TICK: usize = 1_000;
 /// that has heard a leader, no time counts between the last stamp and the next leader, so lives are longer
 /// by at most this and the time without a leader.
 pub const STAMP_INTERVAL: Duration = Duration::from_secs(10);
-/// Revisions that stay readable unless an operator says otherwise; twice as many may pile up before a
-/// compaction.
+/// Changes of users' keys, counted in revisions, that stay readable unless an operator says otherwise; twice as
+/// many may pile up before a compaction.
 pub const KEPT_REVISIONS: u64 = 100_000;
-/// Size in bytes of superseded versions above which compaction starts earlier, unless an operator says
+/// Size in bytes of the history of users' keys above which compaction starts earlier, unless an operator says
 /// otherwise.
 pub const MAX_HISTORY_BYTES: u64 = 1 << 30;
+/// Log time for which old versions of systems' rows stay readable. Locks and queues find the replies to
+/// repeated requests there, so it is no shorter than [`DEDUP_WINDOW_AGE`].
+pub const SYSTEM_HISTORY_AGE: Duration = Duration::from_secs(600);
+/// Size in bytes of the history of systems' rows above which compaction starts earlier.
+pub const MAX_SYSTEM_HISTORY_BYTES: u64 = 1 << 30;
+/// A history may exceed its age by one of so many parts, so that compactions are rare.
+pub const HISTORY_AGE_SLACK_PARTS: u32 = 8;
 /// Times the bytes of history that may pile up while scans need it.
 pub const HELD_HISTORY_FACTOR: u64 = 4;
 /// Bytes of one snapshot chunk; a row larger than this has a chunk of its own.
@@ -83,6 +90,7 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 pub const MAX_SNAPSHOT_CHUNK_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (3 << 20);
 
 const _: () = assert!(MAX_VALUE_BYTES + 4 * MAX_SERVICE_KEY_BYTES < MAX_SNAPSHOT_CHUNK_BYTES);
+const _: () = assert!(SYSTEM_HISTORY_AGE.as_secs() >= DEDUP_WINDOW_AGE.as_secs());
 const _: () = assert!(MAX_BATCH_READ_BYTES + MAX_VALUE_BYTES < MAX_UNARY_BODY_BYTES);
 const _: () = assert!(
     MAX_TRANSACTION_READ_BYTES + 64 * (MAX_TRANSACTION_READ_KEYS + MAX_BATCH_OPERATIONS)

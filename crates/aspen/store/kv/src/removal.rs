@@ -16,7 +16,7 @@ use crate::layout::{
 use crate::lifetime::{first_revision_at, load_lease};
 use crate::limits::{ENDED_KEY_BYTES, ENDED_ROW_BYTES, REMOVED_ROW_BYTES};
 use crate::quotas::{Owner, Usage};
-use crate::{Fault, Header, Rows, StateError, TableId, WriteTables};
+use crate::{Fault, HistoryKind, Rows, StateError, TableId, WriteTables};
 
 impl<T: WriteTables> Applier<'_, T> {
     /// Whether something has ended and still has rows.
@@ -188,16 +188,17 @@ impl<T: WriteTables> Applier<'_, T> {
 
     /// Removes what only compacted revisions need: their rows of changes, and the versions that these
     /// superseded. The rows say what to remove, so that nothing is read for it.
-    pub(crate) fn sweep(&mut self, budget: &mut usize) -> Result<(), Fault<T>> {
-        let from = self.header.oldest_change;
-        let to = self.header.oldest_revision;
-        if !self.header.is_sweeping() {
+    pub(crate) fn sweep(&mut self, kind: HistoryKind, budget: &mut usize) -> Result<(), Fault<T>> {
+        let history = self.header.history(kind);
+        if !history.is_sweeping() {
             return Ok(());
         }
+        let from = history.first_row;
+        let to = history.first_change;
         let mut rows = Vec::new();
         let mut next = to;
         let mut count = 0;
-        for row in self.tables.rows(TableId::Changes, &be(from), Some(&be(to)))? {
+        for row in self.tables.rows(kind.table(), &be(from), Some(&be(to)))? {
             let (row_key, row) = row?;
             let row_key = row_key.as_ref();
             let row = row.as_ref();
@@ -212,39 +213,35 @@ impl<T: WriteTables> Applier<'_, T> {
         *budget = budget.saturating_sub(count);
         for (row_key, row) in &rows {
             for change in Changes::split(row_key, row)? {
-                self.forget_superseded(&change?)?;
+                self.forget_superseded(kind, &change?)?;
             }
-            self.tables.delete_row(TableId::Changes, row_key)?;
-            self.forget_bytes((row_key.len() + row.len()) as u64);
+            self.tables.delete_row(kind.table(), row_key)?;
+            let history = self.header.history_mut(kind);
+            history.swept_rows += 1;
+            history.bytes = history.bytes.saturating_sub((row_key.len() + row.len()) as u64);
         }
-        self.header.oldest_change = next;
+        self.header.history_mut(kind).first_row = next;
         Ok(())
     }
 
     /// Removes the version that a change superseded.
-    fn forget_superseded(&mut self, change: &ChangeRow<'_>) -> Result<(), Fault<T>> {
+    fn forget_superseded(
+        &mut self,
+        kind: HistoryKind,
+        change: &ChangeRow<'_>,
+    ) -> Result<(), Fault<T>> {
         if change.history_bytes == 0 {
             return Ok(());
         }
         history_key(change.key, change.ended, &mut self.key_scratch);
         self.tables.delete_row(TableId::History, &self.key_scratch)?;
-        self.header.history_count = self.header.history_count.saturating_sub(1);
-        self.forget_bytes(change.history_bytes);
+        let history = self.header.history_mut(kind);
+        history.versions = history.versions.saturating_sub(1);
+        history.bytes = history.bytes.saturating_sub(change.history_bytes);
         Ok(())
-    }
-
-    fn forget_bytes(&mut self, bytes: u64) {
-        self.header.history_bytes = self.header.history_bytes.saturating_sub(bytes);
     }
 }
 
 fn be(revision: Revision) -> [u8; 8] {
     revision.0.to_be_bytes()
-}
-
-impl Header {
-    /// Whether compacted revisions still have rows.
-    pub fn is_sweeping(&self) -> bool {
-        self.oldest_change < self.oldest_revision && self.history_bytes > 0
-    }
 }

@@ -22,7 +22,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::layout::{Damaged, ItemMeta, escape, history_end, split_history_key, unescape};
 use crate::limits::MAX_SCAN_PAGE_BYTES;
 use crate::page_token::{Token, TokenScope};
-use crate::{Fault, FaultRows, ReadError, ReadTables, Rows, StateError, TableId, View};
+use crate::{
+    Fault, FaultRows, HistoryKind, ReadError, ReadTables, Rows, StateError, TableId, View,
+};
 
 /// Maximum number of rows that one page looks at.
 const MAX_ROWS_VISITED: usize = 10 * MAX_SCAN_LIMIT as usize;
@@ -174,7 +176,7 @@ impl<T: ReadTables> View<'_, T> {
     /// One page of a hash.
     pub fn hash(&self, request: &HashKeys) -> Result<HashResult, ReadError<T::Error>> {
         let mut page = Page::new(Projection::Hash, MAX_SCAN_LIMIT as usize);
-        let revision = self.readable(request.revision)?;
+        let revision = self.readable_range(request.revision, &request.range)?;
         let span = Span::of(&request.range, Order::Ascending, request.after.as_ref());
         let last_key = self.fill_span(&mut page, &span, revision)?;
         Ok(HashResult { hash: page.hash, count: page.found as u64, last_key, revision })
@@ -212,10 +214,21 @@ impl<T: ReadTables> View<'_, T> {
         {
             return Err(ReadError::InvalidToken);
         }
-        let at = self.readable(token.as_ref().map(|t| t.revision).or(revision))?;
+        let at =
+            self.readable_range(token.as_ref().map(|t| t.revision).or(revision), scope.range)?;
         let span = Span::of(scope.range, scope.order, token.as_ref().map(|token| &token.last_key));
         let last_key = self.fill_span(page, &span, at)?;
         Ok((at, last_key.map(|last_key| Token { revision: at, last_key }.encode(scope))))
+    }
+
+    /// The revision to scan. A range with both kinds of keys needs both histories.
+    fn readable_range(
+        &self,
+        wanted: Option<Revision>,
+        range: &KeyRange,
+    ) -> Result<Revision, ReadError<T::Error>> {
+        let kinds = if wanted.is_some() { HistoryKind::of_range(range) } else { &[] };
+        self.readable(wanted, kinds.iter().copied())
     }
 
     /// Fills a page with the keys of a span; the last one looked at, if there may be others.

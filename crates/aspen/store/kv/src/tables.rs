@@ -23,7 +23,7 @@ numbers! {
         Live = 1 as "live keys",
         /// (key, revision that ended it) to a superseded version.
         History = 2 as "history",
-        /// Revision to what it changed.
+        /// Revision to what it changed in users' keys.
         Changes = 3 as "changes",
         /// (deadline, key or lease) of everything that expires.
         Expiry = 4 as "expiry",
@@ -41,6 +41,8 @@ numbers! {
         Replies = 10 as "replies",
         /// Team to the sums of its rows.
         Usage = 11 as "usage of teams",
+        /// Revision to what it changed in systems' rows.
+        SystemChanges = 12 as "changes of systems",
     }
 }
 

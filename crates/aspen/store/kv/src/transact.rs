@@ -62,12 +62,12 @@ impl<T: WriteTables> Applier<'_, T> {
             return Ok(Reply::Refused { error });
         }
         let before = is_refused_late(branch).then(|| self.savepoint());
-        let history_bytes = self.header.history_bytes;
+        let history_bytes = self.header.history_bytes();
         let mut used = TxnUsage::default();
         let mut outcomes = Vec::with_capacity(branch.len());
         for step in branch {
             let outcome = self.step(step, &mut used)?;
-            let replaced = self.header.history_bytes - history_bytes;
+            let replaced = self.header.history_bytes() - history_bytes;
             match outcome.and_then(|outcome| self.weigh(replaced).map(|()| outcome)) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) => {
@@ -86,7 +86,7 @@ impl<T: WriteTables> Applier<'_, T> {
     /// for one entry.
     fn weigh(&self, replaced: u64) -> Result<(), ApiError> {
         let is_light = replaced <= MAX_REPLACED_BYTES as u64;
-        let changes = self.changes.len() - self.removed_bytes;
+        let changes = self.changed_bytes() - self.removed_bytes;
         (is_light && changes <= MAX_CHANGES_BYTES).then_some(()).ok_or_else(too_heavy)
     }
 

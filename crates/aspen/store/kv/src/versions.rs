@@ -20,7 +20,7 @@ use crate::layout::{
 };
 use crate::lifetime::{end_of, load_lease};
 use crate::quotas::Usage;
-use crate::{Fault, Rows, StateError, TableId, WriteTables};
+use crate::{Fault, HistoryKind, Rows, StateError, TableId, WriteTables};
 
 /// The history has old versions of these keys with an empty value, so that a secret which was destroyed is in
 /// no later snapshot or backup.
@@ -179,7 +179,8 @@ impl<T: WriteTables> Applier<'_, T> {
 
     /// Adds a change to the entry's changes.
     fn note(&mut self, kind: ChangeKind, ended: Revision, history_bytes: u64, key: &[u8]) {
-        ChangeRow { kind, ended, history_bytes, key }.put(self.revision, &mut self.changes);
+        let changes = &mut self.changes[HistoryKind::of(key) as usize];
+        ChangeRow { kind, ended, history_bytes, key }.put(self.revision, changes);
     }
 
     /// Keeps the row found at `key` in the history; the bytes that it takes there.
@@ -198,8 +199,9 @@ impl<T: WriteTables> Applier<'_, T> {
             old.bytes
         };
         let bytes = (self.key_scratch.len() + row_bytes) as u64;
-        self.header.history_count += 1;
-        self.header.history_bytes += bytes;
+        let history = self.header.history_mut(HistoryKind::of(key));
+        history.versions += 1;
+        history.bytes += bytes;
         Ok(bytes)
     }
 

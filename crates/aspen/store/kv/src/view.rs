@@ -1,4 +1,4 @@
-//! A read-only view of the store: gets, scans, changes and leases at a revision.
+//! A read-only view of the store: gets and leases at a revision.
 //!
 //! A read of the newest revision checks deadlines against the later of the view's time and the applied log
 //! time. So a value disappears as soon as its deadline passes. A read of an older revision shows what a reader
@@ -7,26 +7,22 @@
 //! For linearizable reads, pass 0 as the time, so that only the applied log time counts. Otherwise a later
 //! leader could still show a key that an earlier leader reported as expired.
 
-use std::collections::BTreeMap;
-
 use aspen_api::kv::{
-    BatchRead, BatchReadResult, Change, ChangeKind, ChangesResult, CountKeys, HashKeys, Item,
-    ReadChanges, ReadKey, ReadResult, ScanKeys,
+    BatchRead, BatchReadResult, CountKeys, HashKeys, Item, ReadKey, ReadResult, ScanKeys,
 };
 use aspen_api::lease::{
     LeaseInfo, LeaseList, LeaseListResult, LeaseTimeToLive, LeaseTimeToLiveResult,
 };
-use aspen_api::limits::{DEFAULT_SCAN_LIMIT, MAX_CHANGES, MAX_LEASE_LIST, MAX_SCAN_LIMIT};
-use aspen_api::{Key, KeyRange, LeaseId, Request, Revision};
+use aspen_api::limits::MAX_LEASE_LIST;
+use aspen_api::{Key, LeaseId, Request, Revision};
 
 use crate::applier::load_header;
 use crate::layout::{
-    Changes, Damaged, ItemMeta, Lease, decode_record, history_end, history_key, lease_key,
-    split_be, stored_key,
+    ItemMeta, Lease, decode_record, history_end, history_key, lease_key, split_be, stored_key,
 };
 use crate::lifetime::{end_of, load_lease};
-use crate::limits::{MAX_BATCH_READ_BYTES, MAX_SCAN_PAGE_BYTES, MAX_TRANSACTION_READ_BYTES};
-use crate::{Fault, Header, ReadError, ReadTables, Rows, StateError, TableId};
+use crate::limits::MAX_BATCH_READ_BYTES;
+use crate::{Fault, Header, HistoryKind, ReadError, ReadTables, Rows, StateError, TableId};
 
 /// A request that a view answers.
 pub trait Query: Request {
@@ -37,8 +33,8 @@ pub trait Query: Request {
     /// Whether answering takes memory alone, and little time.
     fn is_quick<T: ReadTables>(&self, view: &View<'_, T>) -> bool;
 
-    /// The revision that the next request will read, if the answer is a page and others follow.
-    fn continues_at(reply: &Self::Reply) -> Option<Revision>;
+    /// The revision that the caller will read again, for example for the next page of a scan.
+    fn continues_at(&self, reply: &Self::Reply) -> Option<Revision>;
 
     /// Keys that the answer shows although the request does not name them, but a lease.
     fn leased_keys(reply: &Self::Reply) -> &[Key];
@@ -72,7 +68,7 @@ macro_rules! queries {
                 }
 
                 #[allow(unused_variables)]
-                fn continues_at(reply: &Self::Reply) -> Option<Revision> {
+                fn continues_at(&self, reply: &Self::Reply) -> Option<Revision> {
                     None::<Revision>$(.or(reply.$paged()))?
                 }
 
@@ -99,50 +95,6 @@ queries! {
         LeaseTimeToLive => lease_time_to_live (keys),
         LeaseList => lease_list,
     }
-}
-
-impl Query for ReadChanges {
-    fn answer<T: ReadTables>(
-        &self,
-        view: &View<'_, T>,
-    ) -> Result<ChangesResult, ReadError<T::Error>> {
-        view.changes(self)
-    }
-
-    fn is_quick<T: ReadTables>(&self, view: &View<'_, T>) -> bool {
-        view.is_recent(self)
-    }
-
-    fn continues_at(_: &ChangesResult) -> Option<Revision> {
-        None
-    }
-
-    fn leased_keys(_: &ChangesResult) -> &[Key] {
-        &[]
-    }
-}
-
-/// Where each key of a range was set last among the changes of one revision. Its value before that was never
-/// seen. Each watch calls this for each revision, so other keys must cost little.
-fn last_sets<'r>(
-    rows: Changes<'r>,
-    range: &KeyRange,
-) -> Result<BTreeMap<&'r [u8], usize>, Damaged> {
-    let mut last = BTreeMap::new();
-    for (at, change) in rows.enumerate() {
-        let change = change?;
-        if change.kind == ChangeKind::Set && range.contains(change.key) {
-            last.insert(change.key, at);
-        }
-    }
-    Ok(last)
-}
-
-/// Revisions with changes that are in memory, and few.
-const RECENT_REVISIONS: u64 = 16;
-
-fn no_changes(up_to: Revision, revision: Revision) -> ChangesResult {
-    ChangesResult { changes: Vec::new(), up_to, revision, previous: Vec::new() }
 }
 
 /// The store at one moment: every answer of one view shows the same state.
@@ -181,7 +133,8 @@ impl<'t, T: ReadTables> View<'t, T> {
 
     /// Reads one key.
     pub fn read(&self, request: &ReadKey) -> Result<ReadResult, ReadError<T::Error>> {
-        let revision = self.readable(request.revision)?;
+        let revision =
+            self.readable(request.revision, [HistoryKind::of(request.key.as_bytes())])?;
         Ok(ReadResult { item: self.item(&request.key, revision)?, revision })
     }
 
@@ -192,7 +145,8 @@ impl<'t, T: ReadTables> View<'t, T> {
 
     /// Reads several keys at one revision.
     pub fn batch_read(&self, request: &BatchRead) -> Result<BatchReadResult, ReadError<T::Error>> {
-        let revision = self.readable(request.revision)?;
+        let kinds = request.keys.iter().map(|key| HistoryKind::of(key.as_bytes()));
+        let revision = self.readable(request.revision, kinds)?;
         let mut items = Vec::with_capacity(request.keys.len());
         let mut total = 0usize;
         for key in &request.keys {
@@ -204,109 +158,6 @@ impl<'t, T: ReadTables> View<'t, T> {
             items.push(item);
         }
         Ok(BatchReadResult { items, revision })
-    }
-
-    /// What happened to the keys of a range from a revision on.
-    pub fn changes(&self, request: &ReadChanges) -> Result<ChangesResult, ReadError<T::Error>> {
-        let newest = self.header.applied_revision;
-        let from = if request.from > newest {
-            // Nothing has happened there yet.
-            return Ok(no_changes(Revision(request.from.0 - 1), newest));
-        } else {
-            self.readable(Some(request.from))?
-        };
-        let limit = request.limit.unwrap_or(DEFAULT_SCAN_LIMIT).clamp(1, MAX_SCAN_LIMIT) as usize;
-        let mut changes = Vec::new();
-        let mut bytes = 0;
-        let mut visited = 0;
-        let mut up_to = newest;
-        let mut previous = Vec::new();
-        for row in self.tables.rows(TableId::Changes, &from.0.to_be_bytes(), None)? {
-            let (row_key, row) = row?;
-            let rows = Changes::split(row_key.as_ref(), row.as_ref()).map_err(StateError::from)?;
-            let revision = rows.revision;
-            let committed_at_ms = rows.date_ms;
-            if changes.len() >= limit || bytes >= MAX_SCAN_PAGE_BYTES || visited >= MAX_CHANGES {
-                up_to = Revision(revision.0 - 1);
-                break;
-            }
-            let begun = changes.len();
-            let mut ends = Vec::new();
-            let last_sets = last_sets(rows.clone(), &request.range).map_err(StateError::from)?;
-            for (at, change) in rows.enumerate() {
-                let change = change.map_err(StateError::from)?;
-                visited += 1;
-                let is_replaced = last_sets.get(change.key).is_some_and(|last| at < *last)
-                    && change.kind == ChangeKind::Set;
-                if is_replaced || !request.range.contains(change.key) {
-                    continue;
-                }
-                let key = stored_key(change.key, TableId::Changes).map_err(StateError::from)?;
-                let item = match change.kind {
-                    ChangeKind::Set => match self.item(&key, revision)? {
-                        Some(item) => Some(item),
-                        // A later step of the same transaction deleted it.
-                        None => continue,
-                    },
-                    ChangeKind::Deleted | ChangeKind::Expired | ChangeKind::Revoked => None,
-                };
-                bytes += change.key.len() + item.as_ref().map_or(0, |item| item.value.len());
-                ends.push(change.ended);
-                changes.push(Change { revision, committed_at_ms, kind: change.kind, key, item });
-            }
-            if request.should_include_previous {
-                previous.extend(self.items_before(&changes[begun..], &ends, &mut bytes)?);
-            }
-        }
-        Ok(ChangesResult { changes, previous, ..no_changes(up_to, newest) })
-    }
-
-    /// Whether a request for changes asks for the last few revisions, which are in memory.
-    fn is_recent(&self, request: &ReadChanges) -> bool {
-        let revisions = self.header.applied_revision.0.saturating_sub(request.from.0);
-        revisions < RECENT_REVISIONS && !request.should_include_previous
-    }
-
-    /// What keys held before the changes of one revision, as far as it is kept and an answer has space. `ends`
-    /// are the revisions at which the values ended: what has expired may be removed by a later entry.
-    fn items_before(
-        &self,
-        changes: &[Change],
-        ends: &[Revision],
-        bytes: &mut usize,
-    ) -> Result<Vec<Option<Item>>, Fault<T>> {
-        let before = |(change, ended): (&Change, &Revision)| {
-            let item = self.item(&change.key, Revision(ended.0.saturating_sub(1)))?;
-            let len = item.as_ref().map_or(0, |item| item.value.len());
-            let has_capacity = *bytes + len <= MAX_TRANSACTION_READ_BYTES;
-            *bytes += if has_capacity { len } else { 0 };
-            Ok(item.filter(|_| has_capacity))
-        };
-        changes.iter().zip(ends).map(before).collect()
-    }
-
-    /// The first revision with a change after a log time, from the oldest that is kept on.
-    pub fn revision_after(&self, log_time_ms: u64) -> Result<Option<Revision>, Fault<T>> {
-        let mut from = self.header.oldest_change.0;
-        let mut to = self.header.applied_revision.0 + 1;
-        let mut found = None;
-        while from < to {
-            let middle = from.midpoint(to);
-            let mut rows = self.tables.rows(TableId::Changes, &middle.to_be_bytes(), None)?;
-            let Some(row) = rows.next() else {
-                to = middle;
-                continue;
-            };
-            let (row_key, row) = row?;
-            let changes = Changes::split(row_key.as_ref(), row.as_ref())?;
-            if changes.log_time_ms > log_time_ms {
-                found = Some(changes.revision);
-                to = middle;
-            } else {
-                from = changes.revision.0 + 1;
-            }
-        }
-        Ok(found)
     }
 
     /// How long a lease lives and what it holds.
@@ -374,19 +225,21 @@ impl<'t, T: ReadTables> View<'t, T> {
             .collect()
     }
 
-    /// The revision to read, if it is kept and reached.
+    /// The revision to read, if it is reached and the histories of all wanted keys keep it.
     pub(crate) fn readable(
         &self,
         wanted: Option<Revision>,
+        kinds: impl IntoIterator<Item = HistoryKind>,
     ) -> Result<Revision, ReadError<T::Error>> {
         let newest = self.header.applied_revision;
-        match wanted {
-            None => Ok(newest),
-            Some(revision) if revision > newest => Err(ReadError::NotReached { newest }),
-            Some(revision) if revision < self.header.oldest_revision => {
-                Err(ReadError::Compacted { oldest: self.header.oldest_revision })
-            }
-            Some(revision) => Ok(revision),
+        let Some(revision) = wanted else { return Ok(newest) };
+        if revision > newest {
+            return Err(ReadError::NotReached { newest });
+        }
+        let oldest = kinds.into_iter().map(|kind| self.header.history(kind).oldest_revision).max();
+        match oldest {
+            Some(oldest) if revision < oldest => Err(ReadError::Compacted { oldest }),
+            Some(_) | None => Ok(revision),
         }
     }
 

@@ -55,8 +55,8 @@ struct Ranges {
     is_closed: bool,
     /// The newest revision whose changes were compared with all waiters.
     checked: Revision,
-    /// The oldest revision that the store kept then.
-    oldest: Revision,
+    /// The oldest change that each history kept then.
+    oldest: [Revision; 2],
 }
 
 /// Ends once a key of its range has changed after it was made.
@@ -180,7 +180,7 @@ impl Watchers {
 
     /// Notes that [`Watchers::wake`] has seen all changes up to `newest`. Wakes all waiters if the store was
     /// compacted, which `oldest` shows.
-    pub fn advance(&self, newest: Revision, oldest: Revision) {
+    pub fn advance(&self, newest: Revision, oldest: [Revision; 2]) {
         let mut ranges = lock(&self.0);
         ranges.checked = newest;
         if core::mem::replace(&mut ranges.oldest, oldest) != oldest {

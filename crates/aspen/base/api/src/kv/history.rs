@@ -63,7 +63,21 @@ impl ReadChanges {
             consistency: Consistency::Stale,
             wait_ms: 0,
             should_include_previous: false,
+            is_user_keys_only: false,
+            should_hold: false,
         }
+    }
+
+    /// The same for the keys that a user sees: see [`KeyRange::visible_parts`].
+    pub fn visible(range: impl Into<KeyRange>, from: Revision) -> Self {
+        let range = range.into();
+        Self { is_user_keys_only: !range.is_reserved(), ..Self::since(range, from) }
+    }
+
+    /// Reads no changes, and only checks that they are still kept.
+    #[must_use]
+    pub fn probe(self) -> Self {
+        Self { limit: Some(0), ..self }
     }
 
     /// The request for what comes after an answer.
@@ -74,7 +88,8 @@ impl ReadChanges {
 }
 
 request! {
-    /// Gives up the history before a revision. Repeating it, or naming an older one, is no error.
+    /// Gives up the history of all keys before a revision, including the rows of systems. Repeating it, or
+    /// naming an older revision, is no error.
     pub struct Compact {
         /// The oldest revision that stays readable; not above the newest.
         pub revision: Revision,
@@ -89,12 +104,15 @@ request! {
     /// `COMPACTED` if that revision is no longer kept. Any member that has applied it can answer. A watch is a
     /// chain of these requests: each one continues after the last and waits for news. A compaction ends the
     /// wait with an empty page, so that the caller continues at a revision that is kept.
+    ///
+    /// Changes of reserved keys are kept for ten minutes. In a revision, they follow those of users' keys.
     pub struct ReadChanges {
         /// The keys.
         pub range: KeyRange,
         /// The first revision to tell of.
         pub from: Revision,
-        /// About how many changes are wanted, at most 10,000; absent means 1,000.
+        /// About how many changes are wanted, at most 10,000; absent means 1,000. With 0, the answer has
+        /// no changes and comes at once.
         pub limit: Option<u32>,
         /// How fresh the answer must be.
         pub consistency: Consistency,
@@ -102,6 +120,10 @@ request! {
         pub wait_ms: u64 = 0,
         /// Whether the answer has what each key held before. An item that is no longer kept is absent.
         pub should_include_previous: bool = false,
+        /// Whether to leave out reserved keys. The request then needs only the history of users' keys.
+        pub is_user_keys_only: bool = false,
+        /// Whether the leader keeps the changes since `from` for another minute, if its disk has space.
+        pub should_hold: bool = false,
     }
     number: family::KV, 6;
     reply: ChangesResult;

@@ -75,6 +75,8 @@ fn fields_of_later_versions_stand_at_the_end_and_may_be_missing() {
     assert_eq!(waits.to_bytes(), [&old[..], &[0xac, 2]].concat(), "the field after it is left out");
     let asks_for_more = ReadChanges { should_include_previous: true, ..waits };
     assert_eq!(asks_for_more.to_bytes(), [&old[..], &[0xac, 2, 1]].concat());
+    let holds = ReadChanges { is_user_keys_only: true, should_hold: true, ..asks_for_more.clone() };
+    assert_eq!(holds.to_bytes(), [&old[..], &[0xac, 2, 1, 1, 1]].concat());
     assert_eq!(ReadChanges::from_bytes(asks_for_more.to_bytes()), Ok(asks_for_more));
     let state = ClusterStateResult { nodes: Vec::new(), level: Level(1) };
     let since = Revision(3);

@@ -340,6 +340,8 @@ fn store_samples() -> Vec<Sample> {
         consistency,
         wait_ms: 0,
         should_include_previous: false,
+        is_user_keys_only: false,
+        should_hold: false,
     };
     let count = CountKeys {
         range: range(),

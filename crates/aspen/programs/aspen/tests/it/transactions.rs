@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cli::Cli;
-use crate::process::Node;
+use crate::process::{Node, until};
 use crate::shared;
 
 fn node() -> (TempDir, Node, Cli) {
@@ -158,4 +158,31 @@ fn what_is_compacted_can_no_longer_be_read_and_the_newest_can() {
         cli.json(&["kv", "compact", "-y", "1000000"]).refusal(),
         (2, "INVALID_REQUEST".into())
     );
+}
+
+#[test]
+fn a_busy_system_does_not_shorten_the_history_of_users_keys() {
+    let folder = TempDir::new().unwrap();
+    let start =
+        || Node::start(&folder.path().join("node"), &["--history-revisions", "10"]).unwrap();
+    let node = start();
+    let cli = Cli::of(&node);
+    let set = |cli: &Cli, value| assert_eq!(cli.run(&["kv", "set", "k", value]).code, 0);
+    set(&cli, "old");
+    let old = get(&cli, "k")["mod_revision"].to_string();
+    set(&cli, "new");
+    for _ in 0..30 {
+        cli.json(&["queue", "enqueue", "busy", "item"]).json();
+    }
+    cli.json(&["cluster", "snapshot"]).json();
+    drop(node);
+    let node = start();
+    let cli = Cli::of(&node);
+    let read = ["kv", "get", "k", "--revision", &old];
+    assert_eq!(cli.run(&read).text(), "old");
+    assert_eq!(cli.run(&["kv", "changes", "--since", &old]).text().lines().count(), 2);
+
+    // The limit still applies to changes of users' keys.
+    (0..20).for_each(|_| set(&cli, "newer"));
+    until("a compaction", || cli.json(&read).stderr.contains("COMPACTED").then_some(()));
 }

@@ -113,3 +113,20 @@ async fn a_read_that_fails_during_maintenance_is_no_damage() {
     files.fail(false);
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_leader_drops_the_old_versions_of_systems_and_keeps_those_of_users() {
+    let node = start(config(Arc::new(MemoryDisk::new()))).await;
+    for key in ["k", "k", "_sys:row", "_sys:row"] {
+        node.0.replica.proposer.commit(set(&Key::new(key).unwrap()), None).await.unwrap();
+    }
+    let versions = || {
+        let view = node.0.consensus.store.view().unwrap();
+        (view.header().users.versions, view.header().systems.versions)
+    };
+    tokio::time::sleep(aspen_kv::limits::SYSTEM_HISTORY_AGE - Duration::from_secs(1)).await;
+    assert_eq!(versions(), (1, 1));
+    tokio::time::sleep(aspen_kv::limits::SYSTEM_HISTORY_AGE / 3).await;
+    assert_eq!(versions(), (1, 0));
+    node.shutdown().await;
+}

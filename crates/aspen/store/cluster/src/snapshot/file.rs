@@ -23,7 +23,7 @@ use net_types::{Instant, lock, lock_for_disk};
 const MAGIC: [u8; 8] = *b"ASPENSNP";
 /// The version of data folders, snapshots and backups. Also raise it when a service can no longer read its old
 /// rows.
-pub const ROWS_VERSION: u32 = 9;
+pub const ROWS_VERSION: u32 = 10;
 const HEAD_BYTES: usize = 12;
 /// Bytes hashed at a time.
 const HASH_RUN_BYTES: usize = 1 << 20;

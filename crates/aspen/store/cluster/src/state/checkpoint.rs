@@ -70,7 +70,8 @@ impl Store {
         self.tree.add(frozen.progress.to_note(), |files| {
             for table in TableId::ALL {
                 // Superseded rows are rarely read; the next entries read the other rows.
-                let is_warm = !matches!(table, TableId::History | TableId::Changes);
+                let is_warm =
+                    !matches!(table, TableId::History | TableId::Changes | TableId::SystemChanges);
                 for (key, value) in frozen.layer.changes(*table) {
                     if is_warm {
                         files.put_warm(&file_key(*table, key), value)?;

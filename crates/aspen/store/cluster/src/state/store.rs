@@ -313,8 +313,10 @@ impl Store {
     /// Whether a checkpoint now would write history, as of keys that were just deleted, that is about to be
     /// given up.
     pub(crate) fn awaits_compaction(&self) -> bool {
-        self.is_low.load(Ordering::Relaxed)
-            && lock(&self.current).state.header.history_bytes > LOW_DISK_HISTORY_BYTES
+        self.is_low.load(Ordering::Relaxed) && {
+            let header = &lock(&self.current).state.header;
+            header.users.bytes.max(header.systems.bytes) > LOW_DISK_HISTORY_BYTES
+        }
     }
 
     /// Has the files looked at as after a checkpoint.

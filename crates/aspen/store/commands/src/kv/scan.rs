@@ -239,7 +239,7 @@ pub(super) async fn changes(
 ) -> Result<Outcome, Failure> {
     let mut pages = client.pages(ReadChanges {
         consistency: Consistency::Linearizable,
-        ..ReadChanges::since(options.range.range()?, options.since)
+        ..ReadChanges::visible(options.range.range()?, options.since)
     });
     let mut rows = Rows::new(printer, CHANGE_KEYS);
     let mut revision = 0;

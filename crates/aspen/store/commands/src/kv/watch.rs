@@ -53,7 +53,7 @@ async fn follow(client: &Client, is_json: bool, options: WatchOptions) -> Result
         consistency: Consistency::Linearizable,
         wait_ms: MAX_WATCH_WAIT.as_millis() as u64,
         should_include_previous: options.previous,
-        ..ReadChanges::since(range, from)
+        ..ReadChanges::visible(range, from)
     });
     let mut left = options.count.unwrap_or(u64::MAX);
     let mut has_warned = false;

@@ -6,15 +6,15 @@ use aspen_api::kv::{
 };
 use aspen_api::lease::{LeaseGrant, LeaseRevoke};
 use aspen_api::{Key, KeyRange, LeaseId, Revision};
-use aspen_kv::Command;
+use aspen_kv::{Command, HistoryKind};
 use bytes::Bytes;
 use proptest::prelude::*;
 
 use crate::store::{key, write};
 
 fn any_key() -> impl Strategy<Value = Key> {
-    prop_oneof![Just("a"), Just("a\0"), Just("a\0b"), Just("ab"), Just("b"), Just("β")]
-        .prop_map(key)
+    // The rows of systems lie before and between the keys of users.
+    proptest::sample::select(&["_sys:a", "a", "a\0", "a\0b", "ab", "b", "dns:a", "β"]).prop_map(key)
 }
 
 fn any_value() -> impl Strategy<Value = Bytes> {
@@ -158,6 +158,8 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         1 => (0u64..40).prop_map(|revision| {
             Command::Compact { request: Compact { revision: Revision(revision) } }
         }),
+        2 => (proptest::sample::select(HistoryKind::ALL), 0u64..40)
+            .prop_map(|(history, through)| Command::Trim { history, through: Revision(through) }),
         3 => (proptest::option::of(0u64..4), 1u64..3).prop_map(|(id, ttl_seconds)| {
             let request = LeaseGrant { lease_id: id.map(LeaseId), ttl_seconds };
             Command::LeaseGrant { request }
@@ -166,7 +168,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
             Command::LeaseRevoke { request: LeaseRevoke { lease_id } }
         }),
         2 => proptest::collection::vec(lease(), 1..3).prop_map(|leases| Command::KeepAlive { leases }),
-        1 => Just(Command::Tick {}),
+        2 => Just(Command::Tick {}),
         1 => (1u64..300, any_value()).prop_map(|(ttl_ms, value)| crowd(ttl_ms, value)),
     ]
 }

@@ -268,7 +268,7 @@ fn a_newer_layout_is_refused() {
     let mut tables = filled(1);
     let (table, key, mut header) =
         dump(&tables).into_iter().find(|row| row.0 == TableId::Meta).unwrap();
-    header[0] = 3;
+    header[0] += 1;
     tables.insert(table, &key, &header).unwrap();
     assert!(matches!(View::open(&tables, 0), Err(StateError::Corrupt(TableId::Meta))));
 }

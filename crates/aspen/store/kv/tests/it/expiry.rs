@@ -117,11 +117,11 @@ fn an_entry_moves_few_large_values_to_the_history() {
         store.set_ttl(&format!("large{n:02}"), &"v".repeat(LARGE), 50);
     }
     store.now_ms = 50;
-    let mut before = store.header().history_bytes;
+    let mut before = store.header().history_bytes();
     let mut entries = 0;
     loop {
         let is_more = store.tick();
-        let moved = store.header().history_bytes - before;
+        let moved = store.header().history_bytes() - before;
         assert!(moved <= 8 * (LARGE as u64 + 8_192), "{moved} bytes at once");
         before += moved;
         entries += 1;

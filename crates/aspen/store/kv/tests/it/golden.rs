@@ -78,6 +78,7 @@ fn commands() -> Vec<Command> {
         Command::Compact { request: Compact { revision: Revision(9) } },
         Command::Step { level: Level(2) },
         Command::Tick {},
+        Command::Trim { history: aspen_kv::HistoryKind::Systems, through: Revision(9) },
     ]
 }
 

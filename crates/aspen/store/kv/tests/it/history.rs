@@ -11,7 +11,7 @@ use aspen_api::limits::{
     EXPIRED_PER_ENTRY, MAX_BATCH_OPERATIONS, MAX_DELETED_KEYS, MAX_SCAN_LIMIT,
 };
 use aspen_api::{ErrorCode, KeyRange, Prefix, Revision};
-use aspen_kv::{Command, HistoryPolicy, ReadError, Reply, maintenance};
+use aspen_kv::{Command, HistoryKind, HistoryPolicy, Holds, ReadError, Reply, maintenance};
 
 use crate::store::{Store, key, keys_of, outcomes, refusal, write};
 
@@ -144,21 +144,21 @@ fn compaction_sweeps_superseded_versions_in_bounded_steps() {
     for n in 0..2_500 {
         store.set(&format!("k{}", n % 10), &n.to_string());
     }
-    assert_eq!(store.header().history_count, 2_490);
+    assert_eq!(store.header().history_count(), 2_490);
     let oldest = store.revision - 100;
     compact(&mut store, oldest);
-    assert_eq!(store.header().history_count, 2_490, "the command itself only moves the limit");
+    assert_eq!(store.header().history_count(), 2_490, "the command itself only moves the limit");
     let mut ticks = 1;
     while store.tick() {
         ticks += 1;
     }
     assert_eq!(ticks, 5, "an entry and its version count apart");
-    assert_eq!(store.header().history_count, 101);
+    assert_eq!(store.header().history_count(), 101);
     assert_eq!(store.value_at("k0", oldest), Some("2390".into()));
     let revision = store.revision;
     compact(&mut store, revision);
     while store.tick() {}
-    assert_eq!((store.header().history_count, store.header().history_bytes), (0, 0));
+    assert_eq!((store.header().history_count(), store.header().history_bytes()), (0, 0));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_compaction_during_a_sweep_is_swept_as_well() {
     let revision = store.revision;
     compact(&mut store, revision);
     while store.tick() {}
-    assert_eq!(store.header().history_count, 0);
+    assert_eq!(store.header().history_count(), 0);
 }
 
 #[test]
@@ -255,12 +255,11 @@ fn history_is_compacted_by_age() {
     let due = |age| {
         let policy =
             HistoryPolicy { age: Some(Duration::from_secs(age)), ..HistoryPolicy::default() };
-        maintenance(&store.view(), store.now_ms, &policy, None).unwrap()
+        maintenance(&store.view(), store.now_ms, &policy, &Holds::default()).unwrap()
     };
-    assert_eq!(due(80), None, "a quarter more may pile up");
+    assert_eq!(due(90), None, "an eighth more may pile up");
     // Of the last 40 seconds: entries after that of second 59.
-    let request = Compact { revision: Revision(61) };
-    assert_eq!(due(40), Some(Command::Compact { request }));
+    assert_eq!(due(40), Some(Command::Trim { history: HistoryKind::Users, through: Revision(60) }));
 }
 
 #[test]

@@ -16,3 +16,4 @@ mod quick;
 mod quotas;
 mod reach;
 mod store;
+mod system_history;

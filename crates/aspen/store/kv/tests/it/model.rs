@@ -29,7 +29,10 @@ struct Model {
     world: World,
     leases: Leases,
     now_ms: u64,
-    oldest: u64,
+    /// The oldest readable revision of users' keys, and of systems' rows.
+    oldest: [u64; 2],
+    /// The same for their changes.
+    first_change: [u64; 2],
     revision: u64,
     level: Level,
 }
@@ -65,9 +68,14 @@ impl Model {
                 if revision.0 > self.revision {
                     return refuse(ErrorCode::InvalidRequest);
                 }
-                self.oldest = self.oldest.max(revision.0);
-                let oldest_revision = Revision(self.oldest);
-                Reply::Compact { result: aspen_api::kv::CompactResult { oldest_revision } }
+                self.compact(1, revision.0, revision.0);
+                self.compact(0, revision.0, revision.0)
+            }
+            Command::Trim { through, .. } if through.0 >= self.revision => {
+                refuse(ErrorCode::InvalidRequest)
+            }
+            Command::Trim { history, through } => {
+                self.compact(*history as usize, through.0, through.0 + 1)
             }
             Command::LeaseGrant { request: LeaseGrant { lease_id, ttl_seconds } } => {
                 let lease_id = lease_id.filter(|id| id.0 > 0);
@@ -105,6 +113,13 @@ impl Model {
             }
             Command::Tick {} => Reply::Tick { result: TickResult { removed: 0, is_more: false } },
         }
+    }
+
+    fn compact(&mut self, history: usize, oldest: u64, first_change: u64) -> Reply {
+        self.oldest[history] = self.oldest[history].max(oldest);
+        self.first_change[history] = self.first_change[history].max(first_change);
+        let oldest_revision = Revision(self.oldest[history]);
+        Reply::Compact { result: aspen_api::kv::CompactResult { oldest_revision } }
     }
 
     fn refused(&self, lifetime: &Lifetime) -> Option<Reply> {
@@ -319,6 +334,23 @@ fn prefix(text: &str) -> KeyRange {
     text.parse::<Prefix>().unwrap().into()
 }
 
+/// Prefixes with only users' keys, with only systems' rows, and with both.
+const PREFIXES: [&str; 9] = ["", "a", "a\0", "ab", "c", "z", "_sys:", "d", "dns:"];
+
+/// The bound that applies to one of [`PREFIXES`], from the bounds of both histories.
+fn bound([users, systems]: [u64; 2], prefix: &str) -> u64 {
+    match prefix {
+        // `automerge:` is reserved.
+        "" | "a" | "d" => users.max(systems),
+        "_sys:" | "dns:" => systems,
+        _ => users,
+    }
+}
+
+fn pick_prefix(probe: u64) -> &'static str {
+    PREFIXES[(probe / 1_000 % PREFIXES.len() as u64) as usize]
+}
+
 fn within(world: &World, range: &KeyRange) -> World {
     world
         .iter()
@@ -330,6 +362,7 @@ fn within(world: &World, range: &KeyRange) -> World {
 /// A scan that reads page by page while entries are applied.
 struct OpenScan {
     request: ScanKeys,
+    prefix: &'static str,
     revision: u64,
     seen: Vec<KeyValue>,
 }
@@ -384,14 +417,21 @@ impl Run {
 
     fn check_history(&self, probe: u64) -> Result<(), TestCaseError> {
         let revision = probe % (self.store.revision + 2);
+        let name = pick_prefix(probe);
+        let users = ["a", "a\0", "a\0b", "ab", "b", "β", "crowd07"].map(key).to_vec();
+        let systems = ["_sys:a", "dns:a"].map(key).to_vec();
         let read = BatchRead {
-            keys: ["a", "a\0", "a\0b", "ab", "b", "β", "crowd07"].map(key).to_vec(),
+            keys: match name {
+                "" | "a" | "d" => [users, systems].concat(),
+                "_sys:" | "dns:" => systems,
+                _ => users,
+            },
             consistency: Consistency::Stale,
             revision: Some(Revision(revision)),
         };
         let view = self.store.view();
         let result = view.batch_read(&read);
-        let range = prefix(["", "a", "a\0", "c", "z"][(probe % 5) as usize]);
+        let range = prefix(name);
         let order = Order::ALL[(probe / 5 % 2) as usize];
         let scan = ScanKeys { order, revision: read.revision, ..ScanKeys::newest(range.clone()) };
         if revision > self.store.revision {
@@ -399,7 +439,7 @@ impl Run {
             prop_assert!(is_refused);
             return Ok(());
         }
-        if revision < self.model.oldest {
+        if revision < bound(self.model.oldest, name) {
             let is_refused = matches!(result, Err(ReadError::Compacted { .. }));
             prop_assert!(is_refused);
             prop_assert!(view.scan(&scan).is_err());
@@ -431,7 +471,7 @@ impl Run {
         let newest = self.store.revision;
         self.hashes.insert(newest, hash(KeyRange::ALL, newest));
         let old = probe % (newest + 1);
-        if old >= self.model.oldest
+        if old >= bound(self.model.oldest, "")
             && let Some(known) = self.hashes.get(&old)
         {
             let middle = Bytes::from(["a", "a\0", "b", "crowd07"][(probe % 4) as usize]);
@@ -448,13 +488,27 @@ impl Run {
     /// What a watcher that knew the world of an older revision makes of the changes since.
     fn check_changes(&self, probe: u64) -> Result<(), TestCaseError> {
         let known = probe % (self.store.revision + 1);
-        if known < self.model.oldest {
+        let name = pick_prefix(probe);
+        let is_user_keys_only = (probe / 100).is_multiple_of(3);
+        let limit = Some(1 + (probe % 4) as u32);
+        let since = ReadChanges::since(prefix(name), Revision(known + 1));
+        let mut request = ReadChanges { limit, is_user_keys_only, ..since };
+        let first = bound(self.model.first_change, if is_user_keys_only { "z" } else { name });
+        if known + 1 < first {
+            let result = self.store.view().changes(&request);
+            let is_refused =
+                matches!(result, Err(ReadError::Compacted { oldest }) if oldest.0 == first);
+            prop_assert!(is_refused);
             return Ok(());
         }
-        let mut world = self.model.worlds.get(&known).cloned().unwrap_or_default();
-        let limit = Some(1 + (probe % 4) as u32);
-        let mut request =
-            ReadChanges { limit, ..ReadChanges::since(KeyRange::ALL, Revision(known + 1)) };
+        let watched = |world: &World| {
+            let mut world = within(world, &prefix(name));
+            world.retain(|key, _| {
+                !(is_user_keys_only && aspen_api::is_reserved_key(key.as_bytes()))
+            });
+            world
+        };
+        let mut world = self.model.worlds.get(&known).map(watched).unwrap_or_default();
         while request.from.0 <= self.store.revision {
             let page = self.store.view().changes(&request).unwrap();
             for change in page.changes {
@@ -468,7 +522,7 @@ impl Run {
         }
         // What has ended and is not removed yet has no change so far.
         let world = alive_at(&world, &self.model.leases, self.model.now_ms);
-        prop_assert_eq!(&world, &self.model.world);
+        prop_assert_eq!(world, watched(&self.model.world));
         Ok(())
     }
 
@@ -497,12 +551,13 @@ impl Run {
         let mut scan = self.open_scan.take().unwrap_or_else(|| OpenScan {
             request: ScanKeys {
                 limit: Some(1 + (probe % 3) as u32),
-                ..ScanKeys::newest(prefix(["", "a"][(probe % 2) as usize]))
+                ..ScanKeys::newest(prefix(pick_prefix(probe)))
             },
+            prefix: pick_prefix(probe),
             revision: self.store.revision,
             seen: Vec::new(),
         });
-        if scan.revision < self.model.oldest {
+        if scan.revision < bound(self.model.oldest, scan.prefix) {
             let result = self.store.view().scan(&scan.request);
             let is_refused = matches!(result, Err(ReadError::Compacted { .. }));
             prop_assert!(is_refused);

@@ -48,7 +48,7 @@ fn a_batch_is_all_or_nothing_and_sees_its_own_order() {
     store.apply(write(operations));
     assert_eq!((store.value("a"), store.value("b")), (Some("2".into()), Some("1".into())));
     assert_eq!(store.item("a").unwrap().version, 2);
-    assert_eq!(store.header().history_count, 0, "what began and ended in one entry never showed");
+    assert_eq!(store.header().history_count(), 0, "what began and ended in one entry never showed");
 
     let operations = vec![
         WriteOperation::set(key("a"), "3"),
@@ -405,8 +405,8 @@ fn a_transaction_replaces_and_deletes_a_bounded_number_of_bytes() {
         let Reply::Refused { error } = run(&mut store, steps) else { panic!("it is too much") };
         assert_eq!(error.code, ErrorCode::TooLarge);
         assert!(error.message.contains("32 MiB"), "{error}");
-        let Header { key_count, history_bytes, .. } = store.header();
-        assert_eq!((key_count, history_bytes), (before.key_count, before.history_bytes));
+        let Header { key_count, users, .. } = store.header();
+        assert_eq!((key_count, users.bytes), (before.key_count, before.users.bytes));
     }
     for (from, to) in [("k", "k20"), ("k20", "l")] {
         let (told, _) = outcomes(run(&mut store, vec![delete(range(from, to))]));

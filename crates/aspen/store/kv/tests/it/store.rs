@@ -7,8 +7,8 @@ use aspen_api::kv::{
 use aspen_api::lease::LeaseGrant;
 use aspen_api::{ErrorCode, Key, KeyRange, KeySet, LeaseId, Level, Prefix, RequestId, Revision};
 use aspen_kv::{
-    Applier, Command, Header, HistoryPolicy, MemoryTables, Proposal, Reply, View, check_invariants,
-    load_header, maintenance,
+    Applier, Command, Header, HistoryPolicy, Holds, MemoryTables, Proposal, Reply, View,
+    check_invariants, load_header, maintenance,
 };
 use bytes::Bytes;
 
@@ -81,7 +81,7 @@ impl Store {
         // A walk over everything, so only now and then once there is more.
         let header = load_header(&self.tables).unwrap();
         let is_due =
-            header.key_count + header.history_count < 100 || self.revision.is_multiple_of(64);
+            header.key_count + header.history_count() < 100 || self.revision.is_multiple_of(64);
         if is_due && !self.is_unchecked {
             check_invariants(&self.tables).unwrap();
         }
@@ -161,7 +161,8 @@ impl Store {
 
     /// What a leader of an ordinary node would propose.
     pub(crate) fn maintenance(&self) -> Option<Command> {
-        maintenance(&self.view(), self.now_ms, &HistoryPolicy::default(), None).unwrap()
+        maintenance(&self.view(), self.now_ms, &HistoryPolicy::default(), &Holds::default())
+            .unwrap()
     }
 
     pub(crate) fn tick(&mut self) -> bool {

@@ -42,10 +42,15 @@ fn range(start: Vec<u8>, last: &Prefix) -> Result<KeyRange> {
 
 impl Export<'_> {
     async fn generation_at(&self, revision: Revision) -> Result<u64> {
-        if revision > self.store.get(MARK.key(&Only)?).await?.revision {
+        let newest = self.store.get(MARK.key(&Only)?).await?;
+        if revision > newest.revision {
             return Err(other_history());
         }
-        let mark = MARK.get_many(self.store, &[Only], Some(revision)).await?.pop().flatten();
+        // Old versions of the mark last minutes, but a follower may return after days. A mark that has not
+        // changed since then needs no history.
+        let is_unchanged = newest.item.is_none_or(|item| item.mod_revision <= revision);
+        let at = if is_unchanged { newest.revision } else { revision };
+        let mark = MARK.get_many(self.store, &[Only], Some(at)).await?.pop().flatten();
         Ok(self.era ^ mark.map_or(0, |row| row.value))
     }
 
@@ -103,15 +108,18 @@ impl Export<'_> {
         let end = Instant::now() + WAIT * u32::from(waits);
         loop {
             let wait_ms = end.saturating_duration_since(Instant::now()).as_millis() as u64;
-            let read =
-                ReadChanges::since(span(self.prefixes)?, Revision(after.0.saturating_add(1)));
-            let mut found = self
-                .store
-                .changes(ReadChanges { consistency: Consistency::Linearizable, wait_ms, ..read })
-                .await?;
+            let from = Revision(after.0.saturating_add(1));
+            let read = ReadChanges::visible(span(self.prefixes)?, from);
+            let consistency = Consistency::Linearizable;
+            let mut found =
+                self.store.changes(ReadChanges { consistency, wait_ms, ..read.clone() }).await?;
             found.changes.retain(|change| covers(self.prefixes, &change.key));
             after = cut(&mut found.changes).unwrap_or(found.up_to);
             if !found.changes.is_empty() || wait_ms == 0 {
+                if after < found.revision {
+                    // A follower that catches up after a long copy also needs the origins of that time.
+                    self.store.changes(ReadChanges { should_hold: true, ..read.probe() }).await?;
+                }
                 let last: BTreeMap<_, _> =
                     found.changes.into_iter().map(|it| (it.key, it.item)).collect();
                 let page = self.page(last.into_iter().collect(), after).await?;

@@ -153,7 +153,7 @@ impl<R: Remote> Keys<'_, R> {
             let from = Revision(self.mirror.position.reviewed.0 + 1);
             let local = ReadChanges {
                 wait_ms: WAIT.as_millis() as u64 / 2,
-                ..ReadChanges::since(span(&self.mirror.prefixes)?, from)
+                ..ReadChanges::visible(span(&self.mirror.prefixes)?, from)
             };
             tokio::select! {
                 biased;

@@ -211,8 +211,15 @@ pub(crate) fn digest(value: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&blake3::hash(value).as_bytes()[..16])
 }
 
+/// The sources at a revision, or the present sources if the rows of that revision are no longer kept. A source
+/// that was added since then has no claims at that revision, and a removal begins a new generation.
 pub(crate) async fn sources(store: &AnyStore, at: Option<Revision>) -> Result<Vec<SourceRow>> {
-    SOURCES.scan().at(at).all(store).await?.complete()
+    match SOURCES.scan().at(at).all(store).await {
+        Err(error) if error.code == ErrorCode::Compacted => {
+            SOURCES.scan().all(store).await?.complete()
+        }
+        sources => sources?.complete(),
+    }
 }
 
 pub(crate) fn no_source(name: &str) -> ApiError {

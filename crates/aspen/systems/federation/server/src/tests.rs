@@ -11,7 +11,7 @@ use aspen_api::{ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision, Secre
 use aspen_blobs::Hold;
 use aspen_blobs::large::Reference;
 use aspen_federation::{Contact, Invitation, Item, ItemKind};
-use aspen_kv::{MemoryStore, Store};
+use aspen_kv::{Command, HistoryKind, MemoryStore, ReplicatedState, Store};
 use aspen_part::AnyStore;
 use bytes::Bytes;
 use net_node::EntityId;
@@ -23,7 +23,7 @@ use crate::export::Export;
 use crate::keys::{Keys, Remote};
 use crate::mirror::Mirror;
 use crate::protocol::{Entry, Envelope, Page, Question, Read, unavailable};
-use crate::rows::{CLAIMS, CONFLICTS, Claim, SOURCES, Source};
+use crate::rows::{CLAIMS, CONFLICTS, Claim, MARK, SOURCES, Source};
 
 pub(crate) fn store() -> AnyStore {
     AnyStore::new(Store(Arc::new(MemoryStore::new())))
@@ -285,4 +285,26 @@ fn messages_and_rows_keep_their_bytes() {
     let claim =
         CLAIMS.set(&("a".into(), key("k/a")), &Claim { digest: "d".into(), is_conflict: true });
     assert_eq!(claim, Ok(WriteOperation::set(key("__aspen_origin:a/k/a"), "\x01d\x01")));
+}
+
+#[tokio::test]
+async fn a_follower_continues_after_the_source_has_dropped_the_history_of_its_rows() {
+    let memory = Arc::new(MemoryStore::new());
+    let mut source = Fake::of(&AnyStore::new(Store(memory.clone())));
+    source.store.write(vec![MARK.set(&aspen_table::Only, &7).unwrap()]).await.unwrap();
+    let follower = store();
+    follow(&follower, "a", 1).await;
+    sync(&follower, "a", &source).await.unwrap();
+    source.store.write(sets("k/a")).await.unwrap();
+    let through = source.store.write(sets("k/c")).await.unwrap().revision;
+    memory
+        .propose(Command::Trim { history: HistoryKind::Systems, through }, None, None)
+        .await
+        .unwrap();
+    source.tamper = |read, page| {
+        assert!(!matches!(read, Read::List { .. }), "the follower compares all keys");
+        Ok(page)
+    };
+    sync(&follower, "a", &source).await.unwrap();
+    assert_eq!(contents(&follower).await.0.len(), 2_000);
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use aspen_api::{ApiError, ErrorCode, Revision};
+use aspen_api::{ApiError, ErrorCode, KeyRange, Revision};
 use aspen_jobs::limits::{MAX_JOB_REQUEST_BYTES, MAX_JOBS_PER_REQUEST};
 use aspen_jobs::requests::{JobStats, SubmitJobs, TypeCounts};
 use aspen_jobs::{JobStatus, JobType, NewJob, shortened};
@@ -29,6 +29,8 @@ pub(crate) struct Feed {
     pub(crate) revision: Revision,
     /// The revisions of the events that are being submitted, if they come from the history of the store.
     pub(crate) page: Option<Page>,
+    /// The keys whose changes are the events, if they come from the history of the store.
+    pub(crate) range: KeyRange,
     /// Whether the gap before the next events was counted while the hook waited.
     is_gap_counted: bool,
     stored: Arc<Stored>,
@@ -73,6 +75,7 @@ impl Feed {
             cursor,
             revision,
             page: None,
+            range: KeyRange::ALL,
             is_gap_counted: false,
             stored,
         })
@@ -157,13 +160,19 @@ impl Feed {
     /// While the hook waits, keeps the changes that it still needs, or counts their loss at once.
     async fn guard_history(&mut self, page: Page, may_hold: bool) -> ApiResult<()> {
         let store = &self.site.store;
+        let range = &self.range;
+        // The next leader begins at the stored cursor, and would report a gap if that were compacted.
+        if may_hold && let SourcePosition::History { revision } = self.cursor.position {
+            hold(store, range, Revision(revision.unwrap_or(self.revision).0 + 1)).await;
+        }
         // The next leader reads the page again.
         if may_hold
-            && (hold(store, Revision(page.after.0 + 1)).await || hold(store, page.last).await)
+            && (hold(store, range, Revision(page.after.0 + 1)).await
+                || hold(store, range, Revision(page.last.0 + 1)).await)
         {
             return Ok(());
         }
-        if !self.is_gap_counted && is_compacted_after(store, page.last).await {
+        if !self.is_gap_counted && is_compacted_after(store, range, page.last).await {
             self.note_gap(&format!(
                 "revisions after {} were compacted while the hook waited for space; any events in them are lost",
                 page.last

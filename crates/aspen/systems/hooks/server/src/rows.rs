@@ -11,8 +11,6 @@ use net_blobs::BlobHash;
 use crate::ApiResult;
 use crate::limits::MAX_WATCHED_BLOBS;
 
-/// The start of the keys of all tables.
-pub(crate) const PREFIX: &str = "_sys:hook/";
 pub(crate) const HOOKS: Table<HookName, Stored> =
     Table::<HookName, Stored>::new("hooks", "_sys:hook/hook/{}").key_columns(1).columns(&[
         Column::text("name", |name, _| name.to_string()),

@@ -13,7 +13,7 @@ use aspen_jobs::limits::MAX_JOB_TYPES;
 use aspen_jobs::requests::{CancelJob, GetJob, GetJobStats, ListJobs, SetJobRules};
 use aspen_jobs::{Job, JobStatus, Limit, NewJob, Team};
 use aspen_jobs_server::NodeLink;
-use aspen_kv::{MemoryStore, ReplicatedState};
+use aspen_kv::{Command, HistoryKind, MemoryStore, ReplicatedState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -187,6 +187,20 @@ async fn a_gap_is_counted_and_costs_only_the_compacted_revisions() {
     assert_eq!((status.gap_count, status.problem), (1, None));
     let lost = format!("revisions {} to {}", revisions[0], revisions[16]);
     assert!(status.last_gap.unwrap().contains(&lost));
+}
+
+#[tokio::test]
+async fn a_hook_on_keys_needs_no_history_of_systems() {
+    let node = Node::start().await;
+    node.ask(job_hook("h", "kv:*", "work")).await;
+    node.set("a", 1).await;
+    let through = node.set("b", 2).await;
+    node.memory
+        .propose(Command::Trim { history: HistoryKind::Systems, through }, None, None)
+        .await
+        .unwrap();
+    let _leader = node.lead();
+    assert_eq!((node.jobs("work").await.len(), node.status("h").await.gap_count), (2, 0));
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use aspen_api::kv::{
-    Change, ChangeKind, Compare, CompareTarget, Consistency, ReadChanges, Relation,
+    Change, ChangeKind, ChangesResult, Compare, CompareTarget, Consistency, ReadChanges, Relation,
 };
 use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Over, Prefix, Revision};
 use aspen_table::Transactor;
@@ -78,7 +78,7 @@ async fn lead(running: &Arc<Running>) -> Result<(), ApiError> {
             wait_ms: WAIT.as_millis() as u64,
             ..ReadChanges::since(KeyRange::from(Prefix::ALL), Revision(cursor.reached.0 + 1))
         };
-        let page = match node.store.changes(read).await {
+        let page = match next_page(&node.store, read).await {
             Ok(page) => page,
             Err(error) if error.code == ErrorCode::Compacted => {
                 count(&running.counts().events_dropped);
@@ -102,6 +102,23 @@ async fn lead(running: &Arc<Running>) -> Result<(), ApiError> {
         cursor.save(running, page.changes.is_empty()).await?;
     }
     cursor.save(running, true).await
+}
+
+/// The next changes. The history of systems' rows is short, so for older revisions a page has only users' keys.
+async fn next_page(
+    store: &impl KeyValueStore,
+    read: ReadChanges,
+) -> Result<ChangesResult, ApiError> {
+    let oldest = match store.changes(read.clone()).await {
+        Err(error) => error.oldest_kept().ok_or(error)?,
+        page => return page,
+    };
+    let mut page =
+        store.changes(ReadChanges { is_user_keys_only: true, wait_ms: 0, ..read }).await?;
+    // The next page continues with both kinds of keys.
+    page.changes.retain(|change| change.revision < oldest);
+    page.up_to = page.up_to.min(Revision(oldest.0.saturating_sub(1)));
+    Ok(page)
 }
 
 /// How far a plugin has come.
@@ -208,4 +225,30 @@ async fn deliver(
     }
     count(&running.counts().events_delivered);
     Some(true)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use aspen_kv::{Command, HistoryKind, MemoryStore, ReplicatedState, Store};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_plugin_that_is_far_behind_misses_no_change_of_users_keys() {
+        let store = Store(Arc::new(MemoryStore::new()));
+        for key in ["a", "dns:old", "b", "dns:new"] {
+            store.set(key.parse().unwrap(), "v").await.unwrap();
+        }
+        let trim = Command::Trim { history: HistoryKind::Systems, through: Revision(2) };
+        store.0.propose(trim, None, None).await.unwrap();
+        let mut from = Revision(1);
+        for expected in [&["a"][..], &["b", "dns:new"]] {
+            let page = next_page(&store, ReadChanges::since(KeyRange::ALL, from)).await.unwrap();
+            let keys: Vec<_> = page.changes.iter().map(|it| it.key.as_text().unwrap()).collect();
+            assert_eq!(keys, expected);
+            from = Revision(page.up_to.0 + 1);
+        }
+    }
 }

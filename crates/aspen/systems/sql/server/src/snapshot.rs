@@ -98,7 +98,7 @@ impl Snapshot {
         false
     }
 
-    /// The changes of some keys in the first of these revisions, which it takes off the range.
+    /// The changes of some keys of users in the first of these revisions, which it takes off the range.
     pub(crate) async fn changes(
         &self,
         keys: &RangeSet,
@@ -110,7 +110,7 @@ impl Snapshot {
             revisions.start = revisions.end;
             return Ok(Vec::new());
         };
-        let read = ReadChanges::since(hull, Revision(revisions.start));
+        let read = ReadChanges::visible(hull, Revision(revisions.start));
         let mut page = self
             .store
             .changes(ReadChanges { consistency: self.consistency, limit: Some(limit), ..read })

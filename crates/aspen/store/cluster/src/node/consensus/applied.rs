@@ -13,7 +13,7 @@ use net_types::{Instant, lock};
 use tokio::sync::Notify;
 
 use super::checkpoint::CheckpointTrigger;
-use crate::limits::{HISTORY_DISK_PARTS, LOW_DISK_HISTORY_BYTES};
+use crate::limits::{HISTORY_DISK_PARTS, LOW_DISK_HISTORY_BYTES, SYSTEM_HISTORY_DISK_PARTS};
 use crate::state::{AppliedBatch, Store, StoreError};
 
 /// Log time as the state has it.
@@ -103,10 +103,14 @@ impl AppliedState {
         let free_space = if self.is_low.load(Ordering::Relaxed) {
             0
         } else {
-            self.available_bytes.load(Ordering::Relaxed) / HISTORY_DISK_PARTS
+            self.available_bytes.load(Ordering::Relaxed)
         };
-        let bytes = self.history.bytes.min(free_space.max(LOW_DISK_HISTORY_BYTES));
-        HistoryPolicy { bytes, ..self.history }
+        let part = |parts: u64| (free_space / parts).max(LOW_DISK_HISTORY_BYTES);
+        HistoryPolicy {
+            bytes: self.history.bytes.min(part(HISTORY_DISK_PARTS)),
+            system_bytes: self.history.system_bytes.min(part(SYSTEM_HISTORY_DISK_PARTS)),
+            ..self.history
+        }
     }
 
     /// Notes the free bytes on the disk. The next batch has the history follow them.
@@ -203,8 +207,10 @@ mod tests {
         state.set_low(true);
         assert!(is_due());
         assert_eq!(state.history().bytes, LOW_DISK_HISTORY_BYTES);
-        let history_bytes = LOW_DISK_HISTORY_BYTES + 1;
-        let header = Header { applied_revision: Revision(9), history_bytes, ..Header::default() };
+        assert_eq!(state.history().system_bytes, LOW_DISK_HISTORY_BYTES);
+        let mut header = Header::default();
+        header.systems.bytes = LOW_DISK_HISTORY_BYTES + 1;
+        header.systems.written_rows = 1;
         state.note(&header, AppliedBatch { memory_bytes: 0, stamped_in: Some(1) }, now);
         assert!(is_due(), "after each batch that adds some");
         state.set_low(false);

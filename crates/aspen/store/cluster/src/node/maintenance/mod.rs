@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use aspen_api::ApiError;
 use aspen_api::cluster::SnapshotResult;
-use aspen_kv::{ReplicatedState, maintenance, next_maintenance_ms};
+use aspen_kv::{Holds, ReplicatedState, maintenance, next_maintenance_ms};
 use net_disk::Reserve;
 use net_types::lock;
 use openraft::RaftMetrics;
@@ -197,12 +197,12 @@ impl Maintenance {
         let Consensus { config, .. } = &*self.consensus;
         // Space for writes is worth more than a scan, which then begins again.
         let held = if self.condition.disk_space.get().is_low() {
-            None
+            Holds::default()
         } else {
-            self.replica.reader.held_scans.oldest(config.clock.now())
+            self.replica.reader.held_scans.holds(term, config.clock.now())
         };
         let history = self.consensus.applied.history();
-        let due = move || maintenance(&view.view(), now_ms, &history, held);
+        let due = move || maintenance(&view.view(), now_ms, &history, &held);
         let due = config.blocking.run(due).await.ok()?;
         let due = match due.map_err(StoreError::from) {
             Ok(due) => due,
@@ -223,9 +223,8 @@ impl Maintenance {
             Some(Err(_)) => Some(RETRY),
             None => {
                 let due = next_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));
-                let by_age =
-                    config.history.age.map(|age| (age / 8).max(MIN_HISTORY_CHECK_INTERVAL));
-                due.into_iter().chain(by_age).min()
+                let by_age = history.check_interval().max(MIN_HISTORY_CHECK_INTERVAL);
+                Some(due.map_or(by_age, |due| due.min(by_age)))
             }
         }
     }

@@ -144,7 +144,7 @@ impl Reader {
                 blocking.run(answer).await.map_err(|_| stopped())?
             }
         };
-        if let Some(revision) = answer.as_ref().ok().and_then(Q::continues_at) {
+        if let Some(revision) = answer.as_ref().ok().and_then(|reply| query.continues_at(reply)) {
             self.held_scans.note(revision, self.consensus.config.clock.now());
         }
         answer.map_err(|error| {

@@ -309,8 +309,13 @@ impl ClusterNode {
         for (name, help, value) in [
             ("aspen_kv_keys", "Keys.", header.key_count as f64),
             ("aspen_kv_leases", "Leases.", header.lease_count as f64),
-            ("aspen_kv_history_rows", "Superseded versions.", header.history_count as f64),
-            ("aspen_kv_history_bytes", "Bytes of them.", header.history_bytes as f64),
+            ("aspen_kv_history_rows", "Superseded versions.", header.history_count() as f64),
+            ("aspen_kv_history_bytes", "Bytes of them.", header.history_bytes() as f64),
+            (
+                "aspen_kv_system_history_bytes",
+                "The part of systems' rows.",
+                header.systems.bytes as f64,
+            ),
             ("aspen_feature_level", "Feature level of the cluster.", header.level.0.into()),
         ] {
             out.gauge(name, help, value);

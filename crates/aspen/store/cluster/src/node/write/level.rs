@@ -19,6 +19,7 @@ pub(super) fn ensure_level(command: &Command, level: Level) -> Result<(), ApiErr
         | Command::LeaseRevoke { .. }
         | Command::KeepAlive { .. }
         | Command::Compact { .. }
+        | Command::Trim { .. }
         | Command::Tick {} => needed <= level,
     };
     ensure(is_allowed, || {

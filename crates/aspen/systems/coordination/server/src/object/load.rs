@@ -94,7 +94,13 @@ impl<S: KeyValueStore + Clone, M: Machine> Object<S, M> {
         let mut next = Some(ReadChanges::since(&self.key, Revision(since.0 + 1)));
         while let Some(changes) = next {
             let page = match self.executor.store.changes(changes.clone()).await {
-                Err(error) if error.code == ErrorCode::Compacted => return Ok(()),
+                // `since` is old if the client was idle before its request. The answer is then in a later
+                // revision, which may still be kept.
+                Err(error) if error.code == ErrorCode::Compacted => {
+                    let oldest = error.oldest_kept().filter(|oldest| *oldest > changes.from);
+                    next = oldest.map(|from| ReadChanges { from, ..changes });
+                    continue;
+                }
                 page => page?,
             };
             next = Request::next(&changes, &page).filter(|_| page.up_to < before);

@@ -1,6 +1,7 @@
 //! Queues: order, receipts, time, dead letters, deduplication and deletion.
 
 use aspen_api::ErrorCode;
+use aspen_api::KeyValueStore;
 use aspen_api::limits::MAX_VALUE_BYTES;
 use aspen_coordination::limits::MAX_QUEUE_BATCH;
 use aspen_coordination::queue::{
@@ -8,6 +9,7 @@ use aspen_coordination::queue::{
     QueueEnqueue, QueueExtend, QueueItem, QueueNack, QueuePart, QueuePeek, QueuePurge,
     QueueRedrive, QueueSettings, QueueStatus, QueueStatusResult, Receipt, Secret, Verdict,
 };
+use aspen_kv::{Command, HistoryKind, ReplicatedState};
 
 use crate::node::{Node, name};
 
@@ -303,6 +305,11 @@ async fn the_next_leader_knows_older_answers_too() {
         name: name("mail"),
         items: vec![NewItem::new(payload)],
     };
+    // The last revision that the client had seen is older than the history of the queue.
+    let through = node.store.set(name("other"), "v").await.unwrap().revision;
+    node.store.set(name("other"), "v").await.unwrap();
+    let trim = Command::Trim { history: HistoryKind::Systems, through };
+    node.store.0.propose(trim, None, None).await.unwrap();
     for (counter, payload) in [(101, "a"), (102, "b"), (103, "c")] {
         node.ask_once(enqueue(payload), counter).await.unwrap();
     }

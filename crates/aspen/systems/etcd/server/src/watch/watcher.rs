@@ -147,7 +147,7 @@ impl Watcher {
         let request = ReadChanges {
             limit: Some(PAGE),
             should_include_previous: self.wanted.previous,
-            ..ReadChanges::since(self.range.clone(), self.next)
+            ..ReadChanges::visible(self.range.clone(), self.next)
         };
         if !may_wait || self.goal.borrow().round > reached {
             return self.session.try_ask(&request).await;
@@ -215,7 +215,7 @@ impl Watcher {
         match error.code {
             ErrorCode::Compacted => {
                 let header = Some(self.session.node.header(Revision(0)).await);
-                let compact_revision = oldest_kept(&error);
+                let compact_revision = signed(error.oldest_kept().map_or(1, |oldest| oldest.0));
                 Some(WatchMessage::End(WatchResponse { header, compact_revision, ..canceled }))
             }
             ErrorCode::Unauthorized | ErrorCode::Forbidden => {
@@ -249,10 +249,4 @@ fn size(page: &ChangesResult) -> usize {
     let before = page.previous.iter().flatten();
     let values: usize = now.chain(before).map(|item| item.value.len()).sum();
     values + 100 * page.changes.len()
-}
-
-/// The oldest revision in the store. The text of the error ends with it.
-fn oldest_kept(error: &ApiError) -> i64 {
-    let number = error.message.rsplit(' ').next().and_then(|number| number.parse().ok());
-    signed(number.unwrap_or(1))
 }

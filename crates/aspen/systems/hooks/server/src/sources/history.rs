@@ -4,9 +4,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use aspen_api::kv::{
-    Change, ChangeKind, ChangesResult, Consistency, ReadChanges, ReadKey, ScanKeys,
-};
+use aspen_api::kv::{Change, ChangeKind, ChangesResult, ReadChanges};
 use aspen_api::limits::MAX_WATCH_WAIT;
 use aspen_api::{ErrorCode, HOOK_JOBS, Key, KeyRange, KeyValueStore, Over, Prefix, Revision};
 use aspen_blobs::large::Reference;
@@ -17,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::event::{Event, LAST_LINK, Origin, add_value, text_or_base64};
 use crate::feed::{Feed, Page, damaged};
-use crate::rows::{self, SourcePosition};
+use crate::rows::SourcePosition;
 use crate::{ApiResult, invalid};
 
 /// Changes that are read at once.
@@ -102,6 +100,7 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
 ) -> ApiResult<Infallible> {
     let SourcePosition::History { revision } = feed.cursor.position else { return Err(damaged()) };
     let mut reached = revision.unwrap_or(feed.revision);
+    feed.range = range.clone();
     let mut saved = reached;
     let mut may_wait = false;
     loop {
@@ -112,15 +111,20 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
             Ok(page) => {
                 // A full page means that the hook is behind.
                 if page.changes.len() >= PAGE as usize {
-                    hold(&feed.site.store, from).await;
+                    hold(&feed.site.store, &range, from).await;
                 }
                 feed.page = Some(Page { after: reached, last: page.up_to });
-                feed.submit(events(&page.changes, &find)).await?;
+                if let Err(error) = feed.submit(events(&page.changes, &find)).await {
+                    // The next attempt begins at the stored cursor, and the failure may outlast the history.
+                    hold(&feed.site.store, &range, Revision(saved.0 + 1)).await;
+                    return Err(error);
+                }
                 reached = reached.max(page.up_to);
             }
             Err(error) if error.code == ErrorCode::Compacted => {
-                reached = Revision(oldest(&feed.site.store, from).await?.0 - 1);
-                feed.note_gap(&gap(from, reached, feed.site.era().await?));
+                let oldest = error.oldest_kept().ok_or(error)?;
+                reached = Revision(oldest.0.saturating_sub(1));
+                feed.note_gap(&gap(&range, from, reached, feed.site.era().await?));
                 has_gap = true;
             }
             Err(error) => return Err(error),
@@ -128,7 +132,7 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
         if has_gap
             || before != (feed.cursor.event_count, feed.cursor.gap_count)
             || reached.0 >= saved.0 + IDLE_REVISIONS
-            || is_compacted_after(&feed.site.store, saved).await
+            || is_compacted_after(&feed.site.store, &range, saved).await
         {
             feed.save(SourcePosition::History { revision: Some(reached) }).await?;
             saved = reached;
@@ -139,14 +143,17 @@ pub(super) async fn follow<F: IntoIterator<Item = Found>>(
 }
 
 /// Why the changes of some revisions cannot be read.
-fn gap(from: Revision, to: Revision, era: Revision) -> String {
+fn gap(range: &KeyRange, from: Revision, to: Revision, era: Revision) -> String {
     if from < era {
         "the cluster was restored; any events that the hook had not read at the time of the backup are lost"
             .to_owned()
     } else {
+        // That setting is only for users' keys.
+        let advice =
+            if range.is_reserved() { "" } else { ". Keep more history with --history-revisions" };
         format!(
             "the revisions {from} to {to} were compacted before the hook had read them; any events in them are \
-             lost. Keep more history with --history-revisions"
+             lost{advice}"
         )
     }
 }
@@ -182,7 +189,7 @@ async fn next_page(
     from: Revision,
     may_wait: bool,
 ) -> ApiResult<ChangesResult> {
-    let read = ReadChanges { limit: Some(PAGE), ..ReadChanges::since(range.clone(), from) };
+    let read = ReadChanges { limit: Some(PAGE), ..ReadChanges::visible(range.clone(), from) };
     if !may_wait {
         return store.changes(read).await;
     }
@@ -211,35 +218,19 @@ async fn next_page(
     }
 }
 
-/// Keeps the leader from compacting a revision for a minute. Returns whether the revision is still kept.
-pub(crate) async fn hold(store: &impl KeyValueStore, revision: Revision) -> bool {
-    // The store keeps the revision of an unfinished scan. A hook has two rows, so this scan is unfinished.
-    let Ok(prefix) = Prefix::new(rows::PREFIX) else { return false };
-    let all = ScanKeys { is_keys_only: true, limit: Some(1), ..ScanKeys::newest(prefix) };
-    store.scan(ScanKeys { revision: Some(revision), ..all }).await.is_ok()
+/// Keeps the leader from compacting the changes since a revision for a minute. Returns whether they are still
+/// kept.
+pub(crate) async fn hold(store: &impl KeyValueStore, range: &KeyRange, from: Revision) -> bool {
+    let probe = ReadChanges::visible(range.clone(), from).probe();
+    store.changes(ReadChanges { should_hold: true, ..probe }).await.is_ok()
 }
 
-/// Whether the revision after a stored cursor is compacted.
-pub(crate) async fn is_compacted_after(store: &impl KeyValueStore, cursor: Revision) -> bool {
-    let Ok(key) = Key::new("history") else { return false };
-    let read =
-        ReadKey { key, consistency: Consistency::Stale, revision: Some(Revision(cursor.0 + 1)) };
-    store.read(read).await.is_err_and(|error| error.code == ErrorCode::Compacted)
-}
-
-/// The oldest revision that is kept, by binary search above a compacted one.
-async fn oldest(store: &impl KeyValueStore, mut compacted: Revision) -> ApiResult<Revision> {
-    let read = |from| {
-        store.changes(ReadChanges { limit: Some(1), ..ReadChanges::since(KeyRange::ALL, from) })
-    };
-    let mut kept = Revision(read(Revision(u64::MAX)).await?.revision.max(compacted).0 + 1);
-    while kept.0 - compacted.0 > 1 {
-        let middle = Revision(compacted.0.midpoint(kept.0));
-        match read(middle).await {
-            Ok(_) => kept = middle,
-            Err(error) if error.code == ErrorCode::Compacted => compacted = middle,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(kept)
+/// Whether the changes after a stored cursor are compacted.
+pub(crate) async fn is_compacted_after(
+    store: &impl KeyValueStore,
+    range: &KeyRange,
+    cursor: Revision,
+) -> bool {
+    let probe = ReadChanges::visible(range.clone(), Revision(cursor.0 + 1)).probe();
+    store.changes(probe).await.is_err_and(|error| error.code == ErrorCode::Compacted)
 }

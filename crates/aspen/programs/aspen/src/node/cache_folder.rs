@@ -1,7 +1,7 @@
 //! The folder for files that other programs read, such as the repositories of git. They are never encrypted.
 //!
 //! The node can fetch all of them again, so the folder may be in memory. The file `cache-dir` of the data
-//! folder names it for `aspen disk-key status`.
+//! folder names it for `aspen cluster disk-key status`.
 
 use std::fs;
 use std::io::{self, ErrorKind};

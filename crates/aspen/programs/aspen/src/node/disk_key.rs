@@ -1,4 +1,4 @@
-//! The node's disk key: encrypts a new data folder, unlocks an old one, and the command `aspen disk-key`.
+//! The disk key: encrypts a new data folder, unlocks an old one, and the command `aspen cluster disk-key`.
 //!
 //! Invariant: a folder is encrypted before its store exists, or never. Plain data would stay in the free blocks
 //! of the disk, so no start converts a folder.
@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use aspen_client::config_folder;
-use aspen_command::{Entry, Failure, Outcome, Scope, Section, Session};
+use aspen_command::{Entry, Failure, Outcome, Session};
 use aspen_mesh_secret_server::MESH_KEY_FILE;
 use aspen_part::encryption::{self, Status};
 use clap::{Args, Subcommand};
@@ -27,7 +27,7 @@ const SERVICE_KEY: &str = "/etc/aspen/disk.key";
 const PASSING_FILE_SYSTEMS: [u32; 2] = [0x794c_7630, 0x0102_1994];
 
 const SAME_DISK: &str = "the disk key is on the disk of the data folder, so a thief of that disk gets both. \
-                         Move it with: aspen disk-key rotate --to FILE";
+                         Move it with: aspen cluster disk-key rotate --to FILE";
 
 /// What a node's settings ask for.
 #[derive(Clone, Debug, Default)]
@@ -162,16 +162,16 @@ enum DiskKeyCommand {
     /// Show whether this machine's node is encrypted, where its key is, and which files stay plain
     #[command(after_help = "\
 Examples:
-  sudo aspen disk-key status
-  aspen disk-key status --data-dir ./node-1 --json")]
+  sudo aspen cluster disk-key status
+  aspen cluster disk-key status --data-dir ./node-1 --json")]
     Status(Folder),
     /// Replace the disk key. The old key no longer opens the data folder. The node keeps running
     #[command(after_help = "\
 The command rewrites no data. Files that the node creates after its next start get a new data key too.
 
 Examples:
-  sudo aspen disk-key rotate
-  sudo aspen disk-key rotate --to /media/keys/aspen-disk.key")]
+  sudo aspen cluster disk-key rotate
+  sudo aspen cluster disk-key rotate --to /media/keys/aspen-disk.key")]
     Rotate {
         #[command(flatten)]
         folder: Folder,
@@ -186,7 +186,7 @@ Examples:
     /// Print a small file of an encrypted data folder
     #[command(after_help = "\
 Examples:
-  export VAULT_TOKEN=$(aspen disk-key cat node-1/secrets-root-token)")]
+  export VAULT_TOKEN=$(aspen cluster disk-key cat node-1/secrets-root-token)")]
     Cat {
         /// The file
         file: PathBuf,
@@ -195,7 +195,7 @@ Examples:
 
 pub(crate) fn entry() -> Entry {
     let about = "Inspect and rotate the key that encrypts this machine's data folder";
-    Entry::subcommands("disk-key", about, run).scope(Scope::Both).section(Section::Nodes)
+    Entry::subcommands("cluster disk-key", about, run)
 }
 
 #[allow(clippy::unused_async, reason = "each command is an async function")]

@@ -457,6 +457,7 @@ const OFFLINE: &[&str] = &[
     "mount",
     "mesh",
     "cluster recover",
+    "cluster disk-key",
     "channel pub",
     "channel sub",
     "context show",

@@ -1,4 +1,4 @@
-//! `aspen init --encrypt` and `aspen disk-key`.
+//! `aspen init --encrypt` and `aspen cluster disk-key`.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ const MARKER: &str = "swordfish-4711";
 
 impl Machine {
     fn disk_key(&self, line: &str) -> Value {
-        self.json(&format!("disk-key {line} --data-dir {}", self.data().display()))
+        self.json(&format!("cluster disk-key {line} --data-dir {}", self.data().display()))
     }
 
     fn shows(&self, text: &str) -> bool {
@@ -49,7 +49,7 @@ fn machines_that_join_or_restore_encrypt_too() {
         assert!(!machine.shows(MARKER) && !machine.shows("PRIVATE KEY"));
         for secret in ["node_key", "mesh_key"] {
             let path = machine.data().join(secret);
-            let printed = machine.cli(&format!("disk-key cat {}", path.display()));
+            let printed = machine.cli(&format!("cluster disk-key cat {}", path.display()));
             assert!(!machine.shows(printed.text().lines().next().unwrap()), "{secret}");
         }
     }

@@ -98,8 +98,8 @@ pub fn has_stored_data(folder: &Path) -> io::Result<bool> {
 
 /// Gives this process the keys of an encrypted folder, and notes where the key file is.
 ///
-/// Without `key_file`, it tries the systemd credential and then the file that was used last. Other functions do
-/// that by themselves, so a program needs this call only for a key that has moved, or to fail early.
+/// It tries `key_file`, or else the systemd credential, and then the file that was used last. Other functions
+/// try the last two by themselves, so a program needs this call only for a key that has moved, or to fail early.
 pub fn unlock(folder: &Path, key_file: Option<&Path>) -> io::Result<()> {
     let _lock = lock_keyring(folder)?;
     let mut keyring = Keyring::required(folder)?;
@@ -116,33 +116,40 @@ pub fn unlock(folder: &Path, key_file: Option<&Path>) -> io::Result<()> {
     Ok(())
 }
 
+/// Fails if the file that was used last no longer opens an encrypted folder.
+pub fn check(folder: &Path) -> io::Result<()> {
+    let keyring = Keyring::required(folder)?;
+    open_with(&keyring, &keyring.key_file).map(drop).map_err(io::Error::other)
+}
+
 /// Replaces the disk key. Afterwards the old key no longer opens the folder. A node may run meanwhile.
 ///
-/// The new key is that in the file `to`, which is created if it is missing. Without `to`, a random key replaces
-/// the contents of the current key file. Files that are created after the next start get a new data key.
-pub fn rotate(folder: &Path, key_file: Option<&Path>, to: Option<&Path>) -> io::Result<()> {
+/// The new key is that in the file `to`, which is created if it is missing, or else a new file beside the old
+/// one. The old file stays, since other folders may use it too. Files that are created after the next start get
+/// a new data key. Returns the old file.
+pub fn rotate(folder: &Path, key_file: Option<&Path>, to: Option<&Path>) -> io::Result<PathBuf> {
     let _lock = lock_keyring(folder)?;
     let keyring = Keyring::required(folder)?;
-    let (current, mut keys) = find_key(folder, &keyring, key_file)?;
+    let (old, mut keys) = find_key(folder, &keyring, key_file)?;
     keys.add()?;
+    let to = match to {
+        Some(to) => outside(folder, to)?,
+        // A link may lead to the other disk.
+        None => old.canonicalize()?.with_file_name(new_key_name()?),
+    };
     // Root rotates the key of a service, which must be able to read the new file.
-    let owner = Some(folder);
-    if let Some(to) = to {
-        let to = outside(folder, to)?;
-        let key = DiskKey::read_or_create(&to, owner)?;
-        if keyring.open(&key).is_some() {
-            let text = format!("{} has the current key. Name a new file", to.display());
-            return Err(io::Error::other(text));
-        }
-        return Keyring::seal(keyring.id, to, &key, &keys)?.write(folder);
+    let key = DiskKey::read_or_create(&to, Some(folder))
+        .map_err(|error| io::Error::other(format!("{error}. Name another file with --to")))?;
+    if keyring.open(&key).is_some() {
+        let text = format!("{} has the current key. Name a new file", to.display());
+        return Err(io::Error::other(text));
     }
-    // A link must keep leading to the other disk.
-    let current = current.canonicalize()?;
-    // After a crash between these steps, `find_key` finds the new key beside the old one.
-    let next = next_key_file(&current);
-    let key = DiskKey::create(&next, owner)?;
-    Keyring::seal(keyring.id, current.clone(), &key, &keys)?.write(folder)?;
-    rename_durably(&next, &current)
+    Keyring::seal(keyring.id, to, &key, &keys)?.write(folder).map(|()| old)
+}
+
+/// A random name for a key file.
+pub fn new_key_name() -> io::Result<String> {
+    Ok(format!("disk-{:08x}.key", u32::from_le_bytes(random()?)))
 }
 
 /// Reads a whole file that [`write`] has written. A plain file is accepted, so that a person can put one back.
@@ -200,22 +207,19 @@ fn find_key(
     keyring: &Keyring,
     named: Option<&Path>,
 ) -> io::Result<(PathBuf, DataKeys)> {
-    let files = match named {
-        Some(named) => vec![std::path::absolute(named)?],
-        None => credential().into_iter().chain([keyring.key_file.clone()]).collect(),
-    };
+    // After a rotation, a flag or a credential may still have the old key.
+    let given = named.map(std::path::absolute).transpose()?.or_else(credential);
+    let given = given.filter(|file| *file != keyring.key_file);
     let mut reasons = Vec::new();
-    for file in files {
-        match DiskKey::read(&file).map(|key| keyring.open(&key)) {
-            Ok(Some(keys)) => return Ok((file, keys)),
-            Ok(None) => reasons.push(format!("{} has another key", file.display())),
-            Err(error) => reasons.push(error.to_string()),
-        }
-        let next = next_key_file(&file);
-        if let Some(keys) = DiskKey::read(&next).ok().and_then(|key| keyring.open(&key)) {
-            // A service may not write to the folder of its key. It then uses the key where it is.
-            let found = if rename_durably(&next, &file).is_ok() { file } else { next };
-            return Ok((found, keys));
+    for file in given.into_iter().chain([keyring.key_file.clone()]) {
+        match open_with(keyring, &file) {
+            Ok(keys) => {
+                for reason in reasons {
+                    tracing::warn!("{reason}; using the disk key {}", file.display());
+                }
+                return Ok((file, keys));
+            }
+            Err(reason) => reasons.push(reason),
         }
     }
     Err(io::Error::other(format!(
@@ -226,14 +230,9 @@ fn find_key(
     )))
 }
 
-fn next_key_file(current: &Path) -> PathBuf {
-    with_suffix(current, ".next")
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
+fn open_with(keyring: &Keyring, key_file: &Path) -> Result<DataKeys, String> {
+    let key = DiskKey::read(key_file).map_err(|error| error.to_string())?;
+    keyring.open(&key).ok_or_else(|| format!("{} has another key", key_file.display()))
 }
 
 /// The absolute path of a key file, whose folder is created if it is missing. Fails for a file in `folder`.
@@ -277,7 +276,8 @@ fn about(verb: &str, path: &Path, error: &io::Error) -> io::Error {
 
 /// Replaces a file whole or not at all. If root calls this, the file gets the owner of `like`.
 fn replace(path: &Path, bytes: &[u8], like: Option<&Path>) -> io::Result<()> {
-    let unfinished = with_suffix(path, ".tmp");
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(".tmp");
     match fs::remove_file(&unfinished) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -290,11 +290,7 @@ fn replace(path: &Path, bytes: &[u8], like: Option<&Path>) -> io::Result<()> {
     }
     file.write_all(bytes)?;
     file.sync_all()?;
-    rename_durably(&unfinished, path)
-}
-
-fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
-    let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty());
+    fs::rename(&unfinished, path)?;
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -226,7 +226,9 @@ impl Monitor {
         let mut faults = if question.without.is_empty() {
             of_nodes(&reports)
         } else {
-            stopped_systems(&reports, &question.without)
+            let mut faults = stopped_systems(&reports, &question.without);
+            faults.extend(failed_restarts(&reports, &question));
+            faults
         };
         faults.extend(found.iter().flat_map(|(survey, _)| survey.faults()));
         let counting = "cannot tell yet whether all data has its copies: they are being counted";
@@ -293,6 +295,25 @@ impl Report {
     fn is_down(&self, system: &str) -> bool {
         self.faults.iter().any(|fault| fault.system == system && fault.status == Status::Unhealthy)
     }
+}
+
+/// The system of a fault that will keep its node from starting again.
+pub const RESTART: &str = "restart";
+
+/// The faults of nodes that are to stop for a while, and could not return.
+fn failed_restarts(reports: &BTreeMap<u64, Option<Report>>, question: &Question) -> Vec<Fault> {
+    let stopping = question.without.iter().filter(|_| !question.is_for_good);
+    let of_node = |node: &u64| {
+        let faults = reports.get(node).into_iter().flatten().flat_map(|report| &report.faults);
+        let nodes = vec![*node];
+        let faults = faults.filter(|fault| fault.system == RESTART);
+        faults.map(move |fault| Fault {
+            status: Status::Unhealthy,
+            nodes: nodes.clone(),
+            ..fault.clone()
+        })
+    };
+    stopping.flat_map(of_node).collect()
 }
 
 /// The systems that work only on the nodes that are to go.

@@ -7,12 +7,18 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use aspen_client::config_folder;
 use aspen_command::{Entry, Failure, Outcome, Session};
 use aspen_mesh_secret_server::MESH_KEY_FILE;
+use aspen_part::Site;
 use aspen_part::encryption::{self, Status};
 use clap::{Args, Subcommand};
+use net_health::Fault;
+use net_host::health::RESTART;
+use net_types::lock;
 use serde_json::json;
 
 use crate::node::cache_folder;
@@ -25,6 +31,9 @@ use crate::node::setup::{Layout, is_service_folder};
 const SERVICE_KEY: &str = "/etc/aspen/disk.key";
 /// The types of file systems that end with their container or with a restart: overlayfs and tmpfs (statfs(2)).
 const PASSING_FILE_SYSTEMS: [u32; 2] = [0x794c_7630, 0x0102_1994];
+
+/// Time between two checks of the key file.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const SAME_DISK: &str = "the disk key is on the disk of the data folder, so a thief of that disk gets both. \
                          Move it with: aspen cluster disk-key rotate --to FILE";
@@ -116,8 +125,35 @@ fn default_key_file(folder: &Path) -> Result<PathBuf, RunError> {
         return Err(refused("your home folder does not last as long as the data folder"));
     }
     // Machines may share a home folder, and a new node must not take the key of an earlier one.
-    let name = data_encoding::HEXLOWER.encode(&crate::node::identity::random()[..4]);
-    Ok(config.join(format!("disk-keys/{name}.key")))
+    Ok(config.join("disk-keys").join(encryption::new_key_name().map_err(failed)?))
+}
+
+/// Checks the key file while the node runs. The node needs it only at its next start, when it is too late.
+pub(crate) fn watch(site: &Site) -> impl Fn() -> Option<Fault> + Send + Sync + use<> {
+    let problem = Arc::new(Mutex::new(None));
+    let noted = Arc::downgrade(&problem);
+    let folder = site.folder.clone();
+    // A key from a pipe cannot be read again, and a plain folder has none.
+    if encryption::check(&folder).is_ok() {
+        site.pool.spawn(async move {
+            while let Some(noted) = noted.upgrade() {
+                let folder = folder.clone();
+                // The key may be on a slow or a dead disk.
+                let checked = net_task::spawn_blocking(move || encryption::check(&folder)).await;
+                *lock(&noted) = checked.ok().and_then(Result::err).map(|error| error.to_string());
+                drop(noted);
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        });
+    }
+    move || {
+        let text = format!(
+            "it cannot start again without its disk key: {}. Bring the file back, or replace the node. For a \
+             single node, make a backup now",
+            lock(&problem).as_ref()?
+        );
+        Some(Fault::new(net_health::Status::Degraded, RESTART, text))
+    }
 }
 
 /// Encrypts a small file if it is plain, and overwrites its old bytes.
@@ -178,8 +214,8 @@ Examples:
         /// The file with the current key [default: the file that the node has used last]
         #[arg(long, env = "ASPEN_DISK_KEY_FILE", value_name = "FILE")]
         disk_key_file: Option<PathBuf>,
-        /// Use the key in this file from now on. It is created if it is missing [default: a new key replaces
-        /// the contents of the current file]
+        /// Use the key in this file from now on. It is created if it is missing [default: a new file beside
+        /// the old one]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
@@ -208,14 +244,13 @@ async fn run(_: &Session, command: DiskKeyCommand) -> Result<Outcome, Failure> {
         }
         DiskKeyCommand::Rotate { folder, disk_key_file, to } => {
             let folder = folder.find()?;
-            encryption::rotate(&folder, disk_key_file.as_deref(), to.as_deref()).map_err(failed)?;
-            let note = if to.is_some() {
-                "The key is replaced; delete the old key file. If a flag, a variable or a systemd credential \
-                 gives the node its key, change that before the node restarts"
-            } else {
-                "The key is replaced. Replace your copies of the key file too"
-            };
-            Ok(describe(&folder, encryption::status(&folder).map_err(failed)?).and_note(note))
+            let old = encryption::rotate(&folder, disk_key_file.as_deref(), to.as_deref());
+            let note = format!(
+                "The key is replaced. Delete {} unless another node uses it, and change flags or credentials \
+                 that still name it",
+                old.map_err(failed)?.display()
+            );
+            Ok(describe(&folder, encryption::status(&folder).map_err(failed)?).and_note(&note))
         }
         DiskKeyCommand::Cat { file } => {
             let unread = |error| Failure::other(format!("cannot read {}: {error}", file.display()));
@@ -252,8 +287,13 @@ fn describe(folder: &Path, status: Option<Status>) -> Outcome {
     let notes = [
         (is_key_on_same_disk, SAME_DISK),
         (is_inside, "to keep repositories off this disk, set cache-dir in the node's settings"),
-        (!key_file.exists(), "the key file is missing now. The node needs it at its next start"),
     ];
     let notes = notes.into_iter().filter(|(applies, _)| *applies);
-    notes.fold(Outcome::new(json, text), |outcome, (_, note)| outcome.and_note(note))
+    let outcome = notes.fold(Outcome::new(json, text), |outcome, (_, note)| outcome.and_note(note));
+    match encryption::check(folder) {
+        Ok(()) => outcome,
+        Err(error) => {
+            outcome.and_note(&format!("the node needs its key to start: {error}")).negative()
+        }
+    }
 }

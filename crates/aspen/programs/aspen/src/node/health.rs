@@ -50,6 +50,7 @@ pub(crate) fn options(
     let named = node.clone();
     let tables = site.tables.clone();
     let tls = tls.cloned();
+    let of_disk_key = crate::node::disk_key::watch(site);
     let faults = move || {
         let store = asked.faults().into_iter();
         let systems = services
@@ -58,7 +59,12 @@ pub(crate) fn options(
             .map(|reason| fault(reason.text.clone().split(':').next().unwrap_or_default(), reason));
         let now = (asked.wall().0 / 1_000) as i64;
         let certificate = tls.as_ref().and_then(|tls| of_certificates(&tls.chain(), now));
-        store.chain(systems).chain(certificate).chain(of_tokens(&asked)).collect()
+        store
+            .chain(systems)
+            .chain(certificate)
+            .chain(of_tokens(&asked))
+            .chain(of_disk_key())
+            .collect()
     };
     let is_of_rows = move |name: &str| {
         name == aspen_blobs::large::NAME

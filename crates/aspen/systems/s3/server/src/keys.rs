@@ -76,13 +76,23 @@ fn widest(caller: &Caller) -> Vec<Capability> {
     .collect()
 }
 
+/// Ends a bare name with a slash. Otherwise `full:shop` would open the bucket `shop-backups` too.
+fn with_whole_bucket(wanted: &Capability) -> Result<Capability, ApiError> {
+    let is_bare =
+        |prefix: &Prefix| !prefix.as_bytes().is_empty() && !prefix.as_bytes().contains(&b'/');
+    if !wanted.prefix().is_some_and(is_bare) {
+        return Ok(wanted.clone());
+    }
+    format!("{wanted}/").parse().map_err(|_| invalid(format!("{wanted} names no bucket")))
+}
+
 fn check(caller: &Caller, wanted: &Capability) -> Result<(), ApiError> {
     let prefix = wanted.prefix().ok_or_else(|| {
         invalid(format!(
             "an access key cannot have the capability {wanted}; use read:, write:, delete: or full:"
         ))
     })?;
-    // Without a slash, a prefix reaches several buckets.
+    // The empty prefix reaches all buckets.
     let bucket =
         prefix.as_text().and_then(|text| text.split_once('/')).map_or("", |(bucket, _)| bucket);
     let role = if matches!(wanted, Capability::Read { .. }) { Role::Read } else { Role::Write };
@@ -96,7 +106,11 @@ fn check(caller: &Caller, wanted: &Capability) -> Result<(), ApiError> {
 async fn create(site: Arc<Site>, caller: Caller, create: CreateS3Key) -> Result<Done, ApiError> {
     let CreateS3Key { id, secret, name, capabilities } = &create;
     let owner = owner_of(&site, &caller).await?;
-    let capabilities = if capabilities.is_empty() { widest(&caller) } else { capabilities.clone() };
+    let capabilities = if capabilities.is_empty() {
+        widest(&caller)
+    } else {
+        capabilities.iter().map(with_whole_bucket).collect::<Result<_, _>>()?
+    };
     capabilities.iter().try_for_each(|wanted| check(&caller, wanted))?;
     if owner.is_some() {
         let own = keys_of(&site, owner.as_deref(), None).await?.keys;

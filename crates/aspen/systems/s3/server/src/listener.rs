@@ -34,6 +34,7 @@ impl Listener for S3Listener {
             catalog: self.catalog.clone(),
             gate: Arc::new(NodeChooser::new(self.blobs).await),
             transfers: self.transfers,
+            has_tls: self.has_tls,
         };
         let mut builder = S3ServiceBuilder::new(objects.clone());
         let mut limits = S3Config::default();

@@ -120,9 +120,11 @@ const OPERATIONS: &[Operation] = &[
     of("DeletePublicAccessBlock", Action::Write, &[&["publicAccessBlock"]]),
     of("GetBucketAcl", Action::Read, &[&["acl"]]),
     of("GetBucketCors", Action::Read, &[&["cors"]]),
+    of("GetBucketEncryption", Action::Read, &[&["encryption"]]),
     of("GetBucketLifecycleConfiguration", Action::Read, &[&["lifecycle"]]),
     of("GetBucketLocation", Action::Read, &[&["location"]]),
     of("GetBucketPolicy", Action::Read, &[&["policy"]]),
+    of("GetBucketPolicyStatus", Action::Read, &[&["policyStatus"]]),
     of("GetBucketTagging", Action::Read, &[&["tagging"]]),
     of("GetBucketVersioning", Action::Read, &[&["versioning"]]),
     of("GetObject", Action::Read, &[READ]),
@@ -165,6 +167,7 @@ const OPERATIONS: &[Operation] = &[
     of("ListParts", Action::Read, &[&["max-parts", "part-number-marker", "uploadId"]]),
     of("PutBucketAcl", Action::Write, &[&["acl", "x-amz-acl"]]),
     of("PutBucketCors", Action::Write, &[&["cors"]]),
+    of("PutBucketEncryption", Action::Write, &[&["encryption"]]),
     of(
         "PutBucketLifecycleConfiguration",
         Action::Write,
@@ -236,15 +239,24 @@ pub(crate) async fn ensure_encrypted(catalog: &Catalog, options: &Options<'_>) -
     if !options.all(Action::Write).any(|(name, value)| name == ENCRYPTION && !value.is_empty()) {
         return Ok(());
     }
+    ensure_disks_encrypted(catalog).await
+}
+
+/// Whether the cluster has the setting `encrypt`.
+pub(crate) async fn encrypts_disks(catalog: &Catalog) -> S3Result<bool> {
     let row = SETTINGS.get_with(&catalog.0, &Only, Consistency::Stale).await.map_err(failed)?;
-    if row
-        .iter()
-        .flat_map(|row| &row.value.settings)
-        .any(|it| it.name == "encrypt" && it.value == "true")
-    {
+    let mut settings = row.iter().flat_map(|row| &row.value.settings);
+    Ok(settings.any(|it| it.name == "encrypt" && it.value == "true"))
+}
+
+pub(crate) async fn ensure_disks_encrypted(catalog: &Catalog) -> S3Result<()> {
+    if encrypts_disks(catalog).await? {
         return Ok(());
     }
-    Err(s3_error!(NotImplemented, "{ENCRYPTION} needs a cluster from `aspen init --encrypt`"))
+    Err(s3_error!(
+        NotImplemented,
+        "server-side encryption needs a cluster from `aspen init --encrypt`"
+    ))
 }
 
 impl Operation {

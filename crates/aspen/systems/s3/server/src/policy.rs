@@ -20,6 +20,8 @@ pub(crate) struct Policy {
     versions: Vec<WildMatch>,
     /// The prefixes that may be listed.
     lists: Vec<WildMatch>,
+    /// Whether it denies requests without TLS. A port has TLS for all requests or for none.
+    pub(crate) needs_tls: bool,
 }
 
 #[derive(Deserialize)]
@@ -51,6 +53,14 @@ fn only<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 impl Statement {
+    /// Whether it is the usual statement that denies only requests without TLS.
+    fn denies_plain_http(&self) -> bool {
+        let value = self.condition.get("Bool").and_then(|it| only(it, "aws:SecureTransport"));
+        let is_false =
+            |value: &Value| matches!(items(value), [it] if *it == "false" || *it == false);
+        self.effect == "Deny" && self.condition.len() == 1 && value.is_some_and(is_false)
+    }
+
     /// The prefixes to which its condition limits lists.
     fn prefixes(&self) -> Result<Vec<&str>, String> {
         let mut conditions = self.condition.iter();
@@ -100,6 +110,10 @@ impl Policy {
     }
 
     fn add(&mut self, bucket: &str, statement: &Statement) -> Result<(), String> {
+        if statement.denies_plain_http() {
+            self.needs_tls = true;
+            return Ok(());
+        }
         let principal = only(&statement.principal, "AWS").unwrap_or(&statement.principal);
         if statement.effect != "Allow" || items(principal) != ["*"] {
             return Err(
@@ -182,6 +196,14 @@ mod tests {
         let lists = parse(&lists).unwrap();
         assert!(lists.opens_list("public/a") && !lists.opens_list("pub"));
         assert!(!lists.opens_object("public/a", false));
+    }
+
+    #[test]
+    fn a_policy_may_deny_requests_without_tls() {
+        let deny = |value| json!({"Effect": "Deny", "Condition": {"Bool": {"aws:SecureTransport": value}}});
+        let policy = parse(&deny("false")).unwrap();
+        assert!(policy.needs_tls && !policy.is_public());
+        assert!(parse(&deny("true")).is_err());
     }
 
     #[test]

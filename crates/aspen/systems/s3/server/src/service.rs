@@ -20,6 +20,8 @@ use crate::controls::{
 use crate::limits::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS};
 use crate::node_chooser::NodeChooser;
 use crate::objects::Writer;
+use crate::operations::{encrypts_disks, ensure_disks_encrypted};
+use crate::policy::Policy;
 use crate::rows::{BUCKETS, BucketRow, ObjectRow};
 use crate::settings::{Block, from_xml, to_xml};
 use crate::versions::Deleter;
@@ -32,12 +34,25 @@ fn answer<T>(output: T) -> S3Reply<T> {
     Ok(S3Response::new(output))
 }
 
+/// The error for a setting that a bucket does not have.
+fn missing(code: &'static str) -> S3Error {
+    let mut error = S3Error::new(S3ErrorCode::Custom(code.into()));
+    error.set_status_code(hyper::StatusCode::NOT_FOUND);
+    error
+}
+
+/// The encryption of each bucket on encrypted disks.
+const AES_256: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+                       <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>\
+                       </ServerSideEncryptionConfiguration>";
+
 /// Carries out the operations of S3.
 #[derive(Clone)]
 pub(crate) struct Objects {
     pub(crate) catalog: Catalog,
     pub(crate) gate: Arc<NodeChooser>,
     pub(crate) transfers: Arc<Transfers>,
+    pub(crate) has_tls: bool,
 }
 
 impl Objects {
@@ -521,11 +536,56 @@ impl S3 for Objects {
         answer(dto::GetBucketPolicyOutput { policy: Some(policy) })
     }
 
+    async fn get_bucket_policy_status(
+        &self,
+        request: Request<dto::GetBucketPolicyStatusInput>,
+    ) -> S3Reply<dto::GetBucketPolicyStatusOutput> {
+        let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let text = row.policy.ok_or_else(|| s3_error!(NoSuchBucketPolicy))?;
+        let is_public = Some(Policy::parse(&request.input.bucket, &text)?.is_public());
+        let policy_status = Some(dto::PolicyStatus { is_public });
+        answer(dto::GetBucketPolicyStatusOutput { policy_status })
+    }
+
+    async fn get_bucket_encryption(
+        &self,
+        request: Request<dto::GetBucketEncryptionInput>,
+    ) -> S3Reply<dto::GetBucketEncryptionOutput> {
+        self.catalog.ensure_bucket(&request.input.bucket).await?;
+        if !encrypts_disks(&self.catalog).await? {
+            return Err(missing("ServerSideEncryptionConfigurationNotFoundError"));
+        }
+        let server_side_encryption_configuration = Some(from_xml(AES_256)?);
+        answer(dto::GetBucketEncryptionOutput { server_side_encryption_configuration })
+    }
+
+    /// Stores nothing: the disk keys encrypt all buckets or none.
+    async fn put_bucket_encryption(
+        &self,
+        request: Request<dto::PutBucketEncryptionInput>,
+    ) -> S3Reply<dto::PutBucketEncryptionOutput> {
+        self.catalog.ensure_bucket(&request.input.bucket).await?;
+        let rules = request.input.server_side_encryption_configuration.rules.iter();
+        let mut asked =
+            rules.filter_map(|rule| rule.apply_server_side_encryption_by_default.as_ref());
+        if asked.any(|it| it.sse_algorithm.as_str() != "AES256" || it.kms_master_key_id.is_some()) {
+            return Err(s3_error!(NotImplemented, "the only server-side encryption is AES256"));
+        }
+        ensure_disks_encrypted(&self.catalog).await?;
+        answer(dto::PutBucketEncryptionOutput::default())
+    }
+
     async fn put_bucket_policy(
         &self,
         request: Request<dto::PutBucketPolicyInput>,
     ) -> S3Reply<dto::PutBucketPolicyOutput> {
         let dto::PutBucketPolicyInput { bucket, policy, .. } = &request.input;
+        if Policy::parse(bucket, policy)?.needs_tls && !self.has_tls {
+            return Err(s3_error!(
+                MalformedPolicy,
+                "the policy requires TLS, and this port has none"
+            ));
+        }
         self.configure(&request, &request.input.bucket, "put-bucket-policy", &|row| {
             row.set_policy(bucket, policy)
         })
@@ -568,12 +628,7 @@ impl S3 for Objects {
         request: Request<dto::GetPublicAccessBlockInput>,
     ) -> S3Reply<dto::GetPublicAccessBlockOutput> {
         let row = self.catalog.ensure_bucket(&request.input.bucket).await?;
-        let block = row.block.ok_or_else(|| {
-            let mut missing =
-                S3Error::new(S3ErrorCode::Custom("NoSuchPublicAccessBlockConfiguration".into()));
-            missing.set_status_code(hyper::StatusCode::NOT_FOUND);
-            missing
-        })?;
+        let block = row.block.ok_or_else(|| missing("NoSuchPublicAccessBlockConfiguration"))?;
         answer(dto::GetPublicAccessBlockOutput {
             public_access_block_configuration: Some(block.into()),
         })

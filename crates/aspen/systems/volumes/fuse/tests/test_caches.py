@@ -3,6 +3,7 @@
 import fcntl
 import os
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -64,6 +65,19 @@ class Caches(VolumeCase):
             log.write(large)
         self.assertTrue((self.two / "a").read_bytes() == b"aBcdeg" + large)
         self.assertEqual((self.two / "a").stat().st_mode & 0o777, 0o600)
+
+    def test_a_reader_reaches_the_end_of_a_log_that_keeps_growing(self):
+        path = self.one / "log"
+        script = "import sys, time\nlog = open(sys.argv[1], 'ab', 0)\nwhile True: log.write(b'line\\n'); time.sleep(.001)"
+        writer = self.spawn("python3", "-c", script, path)
+        eventually(lambda: path.exists() and path.stat().st_size > 1000)
+        for _ in range(5):
+            size = path.stat().st_size
+            text = subprocess.run(["cat", path], stdout=subprocess.PIPE, timeout=60, check=True).stdout
+            self.assertTrue(len(text) >= size and text == b"line\n" * (len(text) // 5))
+        self.assertIsNone(writer.poll())
+        writer.kill()
+        writer.wait()
 
     def test_a_full_volume_rejects_appends_until_a_truncation(self):
         self.cli("volume", "set", self.name, "--quota", "10B")

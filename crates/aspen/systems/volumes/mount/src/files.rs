@@ -16,7 +16,7 @@ use net_types::lock;
 use crate::folders::Listing;
 use crate::limits::CACHE_TIME;
 use crate::node::Node;
-use crate::reads::ReadAhead;
+use crate::reads::{CatchUp, ReadAhead};
 use crate::{Mount, Result};
 
 /// An open file or folder.
@@ -31,6 +31,7 @@ pub(crate) struct Handle {
     /// How often the file had lost its locks before.
     pub(crate) lock_losses: u64,
     pub(crate) read_ahead: Mutex<ReadAhead>,
+    pub(crate) catch_up: Mutex<CatchUp>,
     pub(crate) listing: tokio::sync::Mutex<Option<Listing>>,
 }
 
@@ -112,6 +113,7 @@ impl Mount {
             purged_edits: state.foreign_edits,
             lock_losses: state.locks.losses,
             read_ahead: Mutex::default(),
+            catch_up: Mutex::default(),
             listing: None.into(),
         };
         handles.last += 1;

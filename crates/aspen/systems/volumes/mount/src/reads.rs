@@ -55,6 +55,29 @@ impl ReadAhead {
     }
 }
 
+/// Lets a reader reach the end of a file to which this machine appends without a pause.
+///
+/// A read of the end waits until the cluster has the appends, and more arrive meanwhile. So `cat` would never
+/// see the end of the file. After two such reads in a row, the next one therefore reports the end, once. It hides
+/// only appends that were made while the read before it was running.
+#[derive(Default)]
+pub(crate) struct CatchUp {
+    /// Reads in a row that have waited for appends.
+    rounds: u8,
+    /// Where the last read has ended, and the count of edits at that time.
+    last: (u64, u64),
+}
+
+impl CatchUp {
+    fn take_end(&mut self, offset: u64, state: &State) -> bool {
+        let is_due = self.rounds >= 2
+            && offset >= state.inode.size
+            && self.last == (offset, state.foreign_edits);
+        self.rounds = if is_due { 0 } else { self.rounds.saturating_add(1) };
+        is_due
+    }
+}
+
 impl State {
     /// Whether a range may have waiting appends. Another machine may append first, so they cannot be read yet.
     fn awaits_offsets(&self, range: &Range<u64>) -> bool {
@@ -119,11 +142,19 @@ impl Mount {
         let handle = self.handle(handle)?;
         self.fresh(INodeNo(handle.node.number)).await?;
         if handle.node.state().awaits_offsets(&range) {
+            // The page cache would take a short read for a truncation.
+            if !handle.is_cached
+                && lock(&handle.catch_up).take_end(range.start, &handle.node.state())
+            {
+                return handle.check().map(|()| Bytes::new());
+            }
             match self.flush(&handle.node).await {
                 // A full volume stays readable. The page cache would fill the missing bytes with zeros.
                 Err(errno) if errno == Errno::EIO || handle.is_cached => return Err(errno),
                 _ => {}
             }
+        } else {
+            lock(&handle.catch_up).rounds = 0;
         }
         let size = || handle.node.state().readable_size();
         let range = range.start..range.end.min(size());
@@ -145,6 +176,9 @@ impl Mount {
         let extents = self.fetch(&handle.node, &range).await?;
         handle.check()?;
         // The fetch may have shown that the file has shrunk.
-        Ok(assemble(&extents, &(range.start..range.end.min(size()))))
+        let end = range.end.min(size());
+        let edits = handle.node.state().foreign_edits;
+        lock(&handle.catch_up).last = (end, edits);
+        Ok(assemble(&extents, &(range.start..end)))
     }
 }

@@ -8,6 +8,7 @@ use aspen_api::{ApiError, ErrorCode, Role, Scope, invalid};
 use aspen_table::Hex;
 use aspen_volumes::limits::MAX_LISTED_ENTRIES;
 use aspen_volumes::*;
+use net_disk::DiskUsage;
 
 use crate::history::Versioned;
 use crate::rows::{INODES, REMOVED, SESSIONS, USAGE, Usage, VOLUMES, VolumeRow};
@@ -50,14 +51,15 @@ impl Volumes {
     ) -> Result<VolumeInfo, ApiError> {
         let VolumeRow { id, quota_bytes, created_at_ms, snapshots, schedules, .. } = row;
         let Usage { bytes: used_bytes, inodes } = self.usage(Hex(id)).await?;
-        let disk = rustix::fs::statvfs(&self.site.folder).map_err(|error| {
+        let disk = DiskUsage::of(&self.site.folder).map_err(|error| {
             ApiError::new(
                 ErrorCode::InternalError,
                 format!("cannot read the free disk space: {error}"),
             )
         })?;
         let allowed = quota_bytes.map_or(u64::MAX, |quota| quota.saturating_sub(used_bytes));
-        let free_bytes = allowed.min(disk.f_bavail.saturating_mul(disk.f_frsize));
+        // Files must leave space for the store.
+        let free_bytes = allowed.min(self.site.disk_quotas.for_files(disk).spare_bytes());
         let may_write = caller.may(Role::Write, Scope::Volumes, &name);
         let volume = VolumeId { name, id };
         Ok(VolumeInfo {

@@ -50,7 +50,7 @@ impl DiskKey {
     }
 
     /// Writes a random key, as 64 hexadecimal digits, to a file with the owner of `like`.
-    pub(super) fn create(path: &Path, like: Option<&Path>) -> io::Result<Self> {
+    fn create(path: &Path, like: Option<&Path>) -> io::Result<Self> {
         let text = Zeroizing::new(format!("{}\n", blake3::Hash::from(random()?)));
         replace(path, text.as_bytes(), like).map_err(|error| about("write", path, &error))?;
         Self::derive(text.as_bytes())

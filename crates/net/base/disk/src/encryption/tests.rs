@@ -170,34 +170,35 @@ fn a_folder_with_plain_data_stays_plain() {
 fn after_a_rotation_only_the_new_key_opens_the_folder() {
     let rig = Rig::new();
     rig.put("old");
-    let old_key = rig.key.with_file_name("old");
-    fs::copy(&rig.key, &old_key).unwrap();
     let old_keyring = fs::read(rig.data.join(KEYRING)).unwrap();
-    rotate(&rig.data, None, None).unwrap();
-    assert!(unlock(&rig.data, Some(&old_key)).is_err());
+    let opens =
+        |key_file: &Path| open_with(&Keyring::required(&rig.data).unwrap(), key_file).is_ok();
+    assert_eq!(rotate(&rig.data, None, None).unwrap(), rig.key);
+    assert!(!opens(&rig.key));
+    // A flag may still name the old file.
+    unlock(&rig.data, Some(&rig.key)).unwrap();
     let other = rig.key.with_file_name("other");
     rotate(&rig.data, None, Some(&other)).unwrap();
     assert!(rotate(&rig.data, None, Some(&other)).is_err());
-    assert!(unlock(&rig.data, Some(&rig.key)).is_err());
+    assert!(opens(&other));
     rig.restart();
     rig.put("new");
     assert_eq!((rig.get("old"), rig.get("new")), (TEXT.to_vec(), TEXT.to_vec()));
     assert_eq!(status(&rig.data).unwrap().unwrap().rotations, 2);
     // A thief with the old key and an old copy of the folder cannot read newer files.
     fs::write(rig.data.join(KEYRING), old_keyring).unwrap();
-    unlock(&rig.data, Some(&old_key)).unwrap();
+    unlock(&rig.data, Some(&rig.key)).unwrap();
     assert!(rig.disk().unwrap().open("new").is_err());
 }
 
 #[test]
-fn a_rotation_that_a_crash_interrupts_is_finished() {
+fn a_rotation_does_not_harm_a_folder_that_shares_the_key_file() {
     let rig = Rig::new();
-    rig.put("a");
-    let old = fs::read(&rig.key).unwrap();
+    let other = rig.data.with_file_name("other");
+    fs::create_dir(&other).unwrap();
+    enable(&other, &rig.key).unwrap();
     rotate(&rig.data, None, None).unwrap();
-    fs::rename(&rig.key, next_key_file(&rig.key)).unwrap();
-    fs::write(&rig.key, &old).unwrap();
-    rig.restart();
-    assert_eq!(rig.get("a"), TEXT);
-    assert_ne!(fs::read(&rig.key).unwrap(), old);
+    check(&other).and_then(|()| check(&rig.data)).unwrap();
+    fs::remove_file(&rig.key).unwrap();
+    assert!(check(&other).is_err() && check(&rig.data).is_ok());
 }

@@ -66,19 +66,32 @@ fn s3_accepts_server_side_encryption_only_on_encrypted_disks() {
     for (encrypt, status) in [("--encrypt=true", "200"), ("--encrypt=false", "501")] {
         let mut machine = Machine::new();
         machine.init(&[encrypt, "--s3-port", "9000"]);
-        let key = machine.cli("s3 key create");
+        let key = machine.cli("s3 key create --capability full:state");
         let field = |name| key.text().split_once(name).unwrap().1.lines().next().unwrap();
         let user = format!("{}:{}", field("AWS_ACCESS_KEY_ID="), field("AWS_SECRET_ACCESS_KEY="));
-        let put = |path: &str, header: &str| {
+        let send = |method: &str, path: &str, header: &str| {
             let mut curl = machine.command(Path::new("curl"));
-            curl.args(["-sk", "-XPUT", "-o/dev/null", "-w%{http_code}", "-u", &user, "-H", header]);
+            curl.args([
+                "-sk",
+                "-X",
+                method,
+                "-o/dev/null",
+                "-w%{http_code}",
+                "-u",
+                &user,
+                "-H",
+                header,
+            ]);
             curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3"]);
             curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
             curl.arg(format!("https://{}:9000/{path}", machine.host));
             String::from_utf8(curl.output().unwrap().stdout).unwrap()
         };
-        until("a bucket", || (put("state", "x-amz-acl: private") == "200").then_some(()));
-        assert_eq!(put("state/prod", "x-amz-server-side-encryption: AES256"), status);
+        until("a bucket", || (send("PUT", "state", "x-amz-acl: private") == "200").then_some(()));
+        assert_eq!(send("PUT", "state/prod", "x-amz-server-side-encryption: AES256"), status);
+        assert_eq!(send("GET", "state?encryption=", "accept: */*"), status.replace("501", "404"));
+        // A bare name in a capability is one bucket.
+        assert_eq!(send("PUT", "state-backups", "x-amz-acl: private"), "403");
     }
 }
 
@@ -89,10 +102,14 @@ fn a_node_starts_only_with_its_current_key() {
     machine.json(&format!("kv set password {MARKER}"));
     assert_eq!(machine.disk_key("rotate --to second.key")["rotations"], 1);
     machine.json("kv set during rotation");
-    machine.kill();
 
     fs::create_dir(machine.path("credentials")).unwrap();
     fs::rename(machine.path("second.key"), machine.path("credentials/disk-key")).unwrap();
+    for line in ["cluster health".to_owned(), format!("cluster health --without {}", machine.host)]
+    {
+        until(&line, || machine.cli(&line).text().contains("without its disk key").then_some(()));
+    }
+    machine.kill();
     machine.cannot_start("second.key: No such file");
     fs::rename(machine.path("first.key"), machine.path("second.key")).unwrap();
     machine.cannot_start("has another key");

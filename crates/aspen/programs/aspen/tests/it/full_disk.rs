@@ -238,6 +238,7 @@ fn a_team_that_fills_its_quota_of_the_store_leaves_space_for_others() {
     assert_eq!([set(&other, 0).code, enqueue(&other).code], [0, 0]);
     assert_eq!(run(&other, &["blob", "put", "-", "--name", "f"], &noise(0, 1 << 20)).code, 0);
     cli.json(&["job", "submit", "t"]).json();
-    assert_eq!(run(&shop, &["kv", "rm", "a/1", "--prefix", "--yes"], b"").code, 0);
+    // The limit sinks while the store writes its files, so a few deleted keys would not always be enough.
+    assert_eq!(run(&shop, &["kv", "rm", "a/", "--prefix", "--yes"], b"").code, 0);
     assert_eq!(set(&shop, 1).code, 0);
 }

@@ -99,7 +99,7 @@ pub fn has_stored_data(folder: &Path) -> io::Result<bool> {
 /// Gives this process the keys of an encrypted folder, and notes where the key file is.
 ///
 /// It tries `key_file`, or else the systemd credential, and then the file that was used last. Other functions
-/// try the last two by themselves, so a program needs this call only for a key that has moved, or to fail early.
+/// try the last two by themselves. So a program needs this call only for a moved key, or to fail early.
 pub fn unlock(folder: &Path, key_file: Option<&Path>) -> io::Result<()> {
     let _lock = lock_keyring(folder)?;
     let mut keyring = Keyring::required(folder)?;

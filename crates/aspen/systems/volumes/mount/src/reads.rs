@@ -58,8 +58,8 @@ impl ReadAhead {
 /// Lets a reader reach the end of a file to which this machine appends without a pause.
 ///
 /// A read of the end waits until the cluster has the appends, and more arrive meanwhile. So `cat` would never
-/// see the end of the file. After two such reads in a row, the next one therefore reports the end, once. It hides
-/// only appends that were made while the read before it was running.
+/// see the end of the file. After two such reads in a row, the next one therefore reports the end, once. It
+/// hides only appends that were made while the read before it was running.
 #[derive(Default)]
 pub(crate) struct CatchUp {
     /// Reads in a row that have waited for appends.

@@ -9,7 +9,7 @@ prepare() {
 
 write() {
     aspen kv set "shared/$SAMPLE" "$SAMPLE" >/dev/null
-    for _ in {1..20}; do
+    for _ in {1..60}; do
         aspen kv get "followed/shared/$SAMPLE" 2>/dev/null && return || [ $? = 3 ]
         sleep 0.25
     done

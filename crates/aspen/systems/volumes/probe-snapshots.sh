@@ -1,6 +1,7 @@
 # Snapshots of volumes: each round stores a file that needs a blob, takes a snapshot, and replaces the file.
 # Only the snapshot then keeps the blob.
 RIGHTS="volume-admin:snapshots"
+BULK_KB=60
 
 prepare() { create aspen volume create snapshots; }
 

@@ -209,7 +209,7 @@ fn measure(plan: &Plan, bytes: usize, is_put: bool) -> Outcome {
     compare(plan, Server::ours(), base, bytes, is_put)
 }
 
-/// Large objects on a node that encrypts its disk, beside one that does not.
+/// Large objects on a node that encrypts its disk, beside a node with a plain disk.
 fn measure_encrypted(plan: &Plan, is_put: bool) -> Outcome {
     let keys = tempfile::tempdir().unwrap();
     let ours = Server::with_disk_key(Some(&keys.path().join("disk.key")));

@@ -3,17 +3,15 @@
 import wasm from "@automerge/automerge/automerge.wasm";
 import * as Automerge from "@automerge/automerge/slim";
 import { Repo } from "@automerge/automerge-repo/slim";
-import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
 import { IndexedDBStorageAdapter } from "@automerge/automerge-repo-storage-indexeddb";
+import { AspenAdapter } from "./aspen-adapter.js";
 
 await Automerge.initializeWasm(wasm);
 const [area, status] = [document.querySelector("textarea"), document.querySelector("output")];
 const settings = new URLSearchParams(location.hash.slice(1));
 
 const node = settings.get("node") ?? "ws://127.0.0.1:7080";
-const network = new WebSocketClientAdapter(`${node}/documents?token=${settings.get("token")}`, 1000);
-network.on("peer-candidate", () => (status.value = "online"));
-network.on("peer-disconnected", () => (status.value = "offline: your edits stay in this browser"));
+const network = new AspenAdapter(`${node}/documents?token=${settings.get("token")}`, 1000);
 const repo = new Repo({ network: [network], storage: new IndexedDBStorageAdapter() });
 
 if (!settings.has("doc")) {
@@ -25,6 +23,13 @@ const handle = await repo.find(settings.get("doc"), { allowableStates: ["ready",
 await handle.whenReady();
 area.value = handle.doc().text ?? "";
 area.disabled = false;
+
+network.watch(handle, ({ state, reason }) => {
+  status.className = state;
+  if (state === "refused") status.value = `refused, because ${reason}`;
+  else if (state === "offline") status.value = `offline: ${reason ?? "check the node and the token"}. Your edits stay in this browser`;
+  else status.value = state;
+});
 
 area.addEventListener("input", () =>
   handle.change((doc) => {

@@ -36,12 +36,15 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 30] = [
+pub(crate) const SHARED: [&str; 33] = [
     "auto-compaction",
     "blob-cache-mib",
     "compress-blobs",
     "dns-forward",
     "dns-port",
+    "document-cache-mib",
+    "document-memory-mib",
+    "document-sync-mib",
     "election-timeout-max-ms",
     "election-timeout-min-ms",
     "encrypt",

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::cli::Cli;
 use crate::cluster::start;
-use crate::process::Node;
+use crate::process::{Node, until};
 use crate::tokens::{guarded, issued, key_file};
 
 fn words(line: &str) -> Vec<&str> {
@@ -42,6 +43,48 @@ fn scenario_12_documents_are_created_changed_merged_and_removed_across_a_crash()
 }
 
 #[test]
+fn a_version_comes_back_by_the_clock_of_the_cluster() {
+    let folder = TempDir::new().unwrap();
+    let node = start(&folder, "1", &[]);
+    let cli = Cli::of(&node);
+    let doc = |line: &str| cli.json(&words(&format!("doc {line}")));
+    doc(r#"create plan {"title":"one"}"#).json();
+    let stored_ms = doc("set plan title two").json()["updated_at_ms"].as_u64().unwrap();
+    let seconds = format!("@{}.{:03}", stored_ms / 1_000, stored_ms % 1_000);
+    let date = Command::new("date").args(["-u", "-d", &seconds, "+%FT%T.%3NZ"]).output().unwrap();
+    let time = String::from_utf8(date.stdout).unwrap().trim().to_owned();
+    let last = doc("set plan title three").json()["heads"][0].as_str().unwrap().to_owned();
+    assert_eq!(doc(&format!("get plan title --at {time}")).json()["value"], "two");
+    let restored = doc(&format!("restore plan --at {time}")).json();
+    assert_eq!(restored["version_stored_at_ms"], stored_ms);
+    assert_eq!(doc("get plan title").json()["value"], "two");
+    doc(&format!("restore plan --at {last}")).json();
+    assert_eq!(doc("get plan title").json()["value"], "three");
+    for time in ["yesterday 14:00", "2h ago"] {
+        assert_eq!(cli.run(&["doc", "restore", "plan", "--at", time]).code, 3, "{time}");
+    }
+}
+
+#[test]
+fn a_nearly_full_document_warns_until_it_is_compacted() {
+    let folder = TempDir::new().unwrap();
+    let node = start(&folder, "1", &["--document-memory-mib", "1"]);
+    let cli = Cli::of(&node);
+    let doc = |line: &str| cli.json(&words(&format!("doc {line}")));
+    let warns = || cli.run(&["cluster", "health"]).text().contains("aspen doc compact");
+    doc("create plan").json();
+    doc(&format!("set plan text {}", "x".repeat(6_000))).json();
+    assert!(doc("ls").json()["items"][0]["used_percent"].as_u64().unwrap() >= 80);
+    until("the warning", || warns().then_some(()));
+    let refused = cli.run(&["doc", "set", "plan", "more", &"x".repeat(2_000)]);
+    assert!(refused.stderr.contains("--document-memory-mib"), "{}", refused.stderr);
+    doc("unset plan text").json();
+    doc("compact plan --yes").json();
+    until("the end of the warning", || (!warns()).then_some(()));
+    assert!(node.stop().1.contains("a document is nearly full"));
+}
+
+#[test]
 fn a_token_reaches_only_its_prefixes() {
     let folder = TempDir::new().unwrap();
     let (node, cli, root) = guarded(&folder);
@@ -61,7 +104,9 @@ fn a_token_reaches_only_its_prefixes() {
             list["items"].as_array().unwrap().iter().map(|it| &it["name"]).collect();
         assert_eq!(names, ["a/1", "c/1"]);
     }
-    for line in ["doc set c/1 x 1", "doc rm a/1 --yes", "doc merge a/1 --from b/1"] {
+    for line in
+        ["doc set c/1 x 1", "doc rm a/1 --yes", "doc compact a/1 --yes", "doc merge a/1 --from b/1"]
+    {
         assert_eq!(run(&token, line).code, 5, "{line}");
     }
     assert_eq!(run(&root, "kv set _sys:doc/document/a/1 x").code, 5);

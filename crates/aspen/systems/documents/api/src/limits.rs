@@ -25,5 +25,7 @@ pub const MAX_ACTOR_BYTES: usize = 64;
 /// Maximum number of concurrent changes that no later change has seen. Each costs 32 bytes in each write of the
 /// document's row.
 pub const MAX_HEADS: usize = 1_024;
+/// Maximum size in bytes of the reason for a refusal. Longer reasons are cut.
+pub const MAX_REFUSAL_BYTES: usize = 512;
 /// Maximum number of documents or changes in one page of a list.
 pub const MAX_LISTED: usize = 200;

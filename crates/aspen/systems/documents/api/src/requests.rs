@@ -26,7 +26,33 @@ numbers! {
     }
 }
 
+numbers! {
+    /// Why the cluster does not store an editor's changes.
+    pub enum RefusalCause {
+        /// The token may not change or create the document.
+        Forbidden = 0 as "forbidden",
+        /// The document was removed or compacted.
+        Removed = 1 as "removed",
+        /// The document or the message exceeds a limit.
+        TooLarge = 2 as "too_large",
+        /// Automerge cannot apply the change, or could not load the document again.
+        Invalid = 3 as "invalid",
+        /// A quota or the node's memory is used up.
+        Capacity = 4 as "capacity",
+    }
+}
+
 record! {
+    /// Changes of an editor that were not stored.
+    pub struct Refusal {
+        /// When they were refused, in Unix milliseconds.
+        pub at_ms: u64,
+        /// The kind of reason.
+        pub cause: RefusalCause,
+        /// The text that the editor got.
+        pub reason: String [MAX_REFUSAL_BYTES],
+    }
+
     /// A document without its content.
     pub struct Document {
         /// Its name.
@@ -43,6 +69,18 @@ record! {
         pub created_at_ms: u64,
         /// When its last change was stored.
         pub updated_at_ms: u64,
+        /// How much it uses of the nearest limit. Deletions can take it above 100.
+        pub used_percent: u64,
+        /// A refusal of the last day. Only [`ShowDocument`] and [`ListDocuments`] tell it.
+        pub refusal: Option<Refusal>,
+    }
+
+    /// A version that the cluster has stored.
+    pub struct DocumentVersion {
+        /// When it was stored, in Unix milliseconds.
+        pub stored_at_ms: u64,
+        /// Its heads.
+        pub heads: Vec<ChangeId> [MAX_HEADS],
     }
 
     /// The answer to [`ListDocuments`].
@@ -249,6 +287,43 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Write, Scope::Documents, &it.name);
+
+    /// Finds the last recorded version at a time. The cluster's clock counts, not the times in changes.
+    pub struct FindDocumentVersion {
+        /// The document.
+        pub name: String [MAX_DOCUMENT_NAME_BYTES],
+        /// The time, in Unix milliseconds.
+        pub at_ms: u64,
+    }
+    number: family::DOCUMENT, 10;
+    reply: DocumentVersion;
+    kind: |_| READ;
+    needs: |it| Needs::role(Role::Read, Scope::Documents, &it.name);
+
+    /// Adds a change that brings back the content of an earlier version, with its types.
+    pub struct RestoreDocument {
+        /// The document.
+        pub name: String [MAX_DOCUMENT_NAME_BYTES],
+        /// The version.
+        pub at: Vec<ChangeId> [MAX_HEADS],
+    }
+    number: family::DOCUMENT, 11;
+    reply: Document;
+    kind: |_| Kind::Write;
+    needs: |it| Needs::role(Role::Write, Scope::Documents, &it.name);
+
+    /// Drops the history of a document. It keeps its name and its content, and gets a new id.
+    pub struct CompactDocument {
+        /// The document.
+        pub name: String [MAX_DOCUMENT_NAME_BYTES],
+        /// The version to keep; empty for the newest.
+        pub at: Vec<ChangeId> [MAX_HEADS],
+    }
+    number: family::DOCUMENT, 12;
+    reply: Document;
+    kind: |_| Kind::Write;
+    needs: |it| Needs::role(Role::Admin, Scope::Documents, &it.name);
+    audit: |it| format!("drop the history of the document {}", it.name);
 }
 
 impl ImportDocument {

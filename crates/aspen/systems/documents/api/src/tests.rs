@@ -56,6 +56,9 @@ fn requests_are_pinned() {
         StageDocument { name: name(), upload: 3, index: 4, bytes: "b".into() },
         &[b"\x01a\x03\x04\x01b"],
     );
+    pin(10, FindDocumentVersion { name: name(), at_ms: 5 }, &[b"\x01a\x05"]);
+    pin(11, RestoreDocument { name: name(), at: vec![id] }, &[b"\x01a\x01", &id.0]);
+    pin(12, CompactDocument { name: name(), at: vec![] }, &[b"\x01a\0"]);
 }
 
 #[test]

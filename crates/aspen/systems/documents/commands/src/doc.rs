@@ -17,6 +17,7 @@ use net_console::size;
 use rand_core::{OsRng, RngCore};
 use serde_json::{Value, json};
 
+use self::args::At;
 pub(crate) use self::args::DocCommand;
 
 /// How long one request of `doc watch` waits.
@@ -27,7 +28,11 @@ const DOCUMENT: Columns<Document> = columns!(|it| {
     url: it.id.url(),
     changes: it.changes,
     size_bytes: it.bytes,
-    updated_at_ms: it.updated_at_ms;
+    used_percent "USED %": it.used_percent,
+    updated_at_ms: it.updated_at_ms,
+    refused: it.refusal.as_ref().map(|refusal| refusal.cause.name());
+    refused_at_ms: it.refusal.as_ref().map(|refusal| refusal.at_ms),
+    refusal_reason: it.refusal.as_ref().map(|refusal| &refusal.reason),
     created_at_ms: it.created_at_ms,
     heads: texts(&it.heads),
 });
@@ -54,6 +59,7 @@ pub(super) async fn run(session: &Session, command: DocCommand) -> Result<Outcom
                 .map_err(taken)?,
         )),
         DocCommand::Get { name, path, at } => {
+            let at = resolve(client, &name, &at).await?.0;
             let found =
                 client.send(GetDocument { name, path: path.unwrap_or_default(), at }).await?;
             let value = value_of(&found)?;
@@ -79,6 +85,16 @@ pub(super) async fn run(session: &Session, command: DocCommand) -> Result<Outcom
             let list = GetDocumentHistory { name, before: None };
             list_pages(client, list, limit.get(), &CHANGE, "no changes", |page| (page.changes, 0))
                 .await
+        }
+        DocCommand::Restore { name, at } => restore(client, name, &at).await,
+        DocCommand::Compact { name, at, yes } => {
+            let at = resolve(client, &name, &at).await?.0;
+            if !yes {
+                confirm(&format!(
+                    "Drop the history of {name}? It gets a new URL, and edits under the old URL are refused."
+                ))?;
+            }
+            Ok(with_url(&client.send(CompactDocument { name, at }).await?))
         }
         DocCommand::Watch { name, path } => {
             watch(client, &session.printer(), name, path.unwrap_or_default()).await
@@ -115,6 +131,35 @@ pub(super) async fn run(session: &Session, command: DocCommand) -> Result<Outcom
             Ok(Outcome::new(json!({ "name": name, "was_deleted": true }), "removed"))
         }
     }
+}
+
+/// The heads of the version that `--at` names. For a time, also when that version was stored.
+async fn resolve(
+    client: &Client,
+    name: &str,
+    at: &[At],
+) -> Result<(Vec<ChangeId>, Option<u64>), Failure> {
+    if let [At::Time(at_ms)] = *at {
+        let version = client.send(FindDocumentVersion { name: name.to_owned(), at_ms }).await?;
+        return Ok((version.heads, Some(version.stored_at_ms)));
+    }
+    let changes = at.iter().map(|at| match at {
+        At::Change(id) => Ok(*id),
+        At::Time(_) => Err(Failure::usage("--at takes one time, or one or more changes")),
+    });
+    Ok((changes.collect::<Result<_, _>>()?, None))
+}
+
+async fn restore(client: &Client, name: String, at: &[At]) -> Result<Outcome, Failure> {
+    const RESTORED: Columns<(Document, Vec<ChangeId>, Option<u64>)> = columns!(|it| {
+        name: it.0.name,
+        restored_version: texts(&it.1),
+        version_stored_at_ms: it.2;
+        heads: texts(&it.0.heads),
+    });
+    let (at, stored_at_ms) = resolve(client, &name, at).await?;
+    let document = client.send(RestoreDocument { name, at: at.clone() }).await?;
+    Ok(Outcome::record(&RESTORED, &(document, at, stored_at_ms)))
 }
 
 /// An argument, or stdin.

@@ -1,15 +1,13 @@
 //! Applies changes to an Automerge document to get its next version. The leader runs this, and it has no I/O.
 
-use std::collections::HashSet;
-
 use aspen_api::{ApiError, ErrorCode};
 use aspen_documents::limits::{MAX_DOCUMENT_BYTES, MAX_HEADS};
-use automerge::{Automerge, Change, ChangeHash, ChangeMetadata, ReadDoc};
+use automerge::{Automerge, Change, ReadDoc};
 use bytes::Bytes;
 
 use crate::library::{has_change, heads_of};
 use crate::limits::{MAX_INLINE_SEGMENT_BYTES, MAX_SEGMENTS};
-use crate::measure::{Chunk, malformed, measure};
+use crate::measure::{Chunk, malformed, measure, too_large, with_reserve};
 use crate::rows::DocumentRow;
 use crate::validate::validate;
 use crate::write::Edit;
@@ -37,12 +35,14 @@ pub(crate) fn apply<'c>(
     }
 }
 
-pub(crate) fn snapshot(doc: &Automerge) -> Result<Bytes, ApiError> {
+/// Saves a document, and proves that it loads.
+pub(crate) fn snapshot(doc: &Automerge, may_use_reserve: bool) -> Result<Bytes, ApiError> {
     let bytes = doc.save();
-    if bytes.len() > MAX_DOCUMENT_BYTES {
-        let most = MAX_DOCUMENT_BYTES >> 20;
+    let limit = MAX_DOCUMENT_BYTES as u64;
+    if bytes.len() as u64 > if may_use_reserve { with_reserve(limit) } else { limit } {
         let text = format!(
-            "a document with its history has at most {most} MiB. Continue in a new document"
+            "a document with its history has at most {} MiB. Drop the history with `aspen doc compact`",
+            limit >> 20
         );
         return Err(ApiError::new(ErrorCode::TooLarge, text));
     }
@@ -51,9 +51,11 @@ pub(crate) fn snapshot(doc: &Automerge) -> Result<Bytes, ApiError> {
 }
 
 /// Runs an edit, brings the row up to date, and returns the new segment. `None` if nothing has changed.
+/// `limit` is the memory of a document.
 pub(crate) fn advance(
     doc: &mut Automerge,
     row: &mut DocumentRow,
+    limit: u64,
     edit: Edit,
 ) -> Result<Option<Bytes>, ApiError> {
     let before = doc.get_heads();
@@ -62,10 +64,12 @@ pub(crate) fn advance(
         return Ok(None);
     }
     let mut segment = Bytes::from(doc.save_after(&before));
-    let (chunks, size) = measure(&segment)?;
-    row.size.add(size)?;
-    check_loadable(doc, &before, &chunks)?;
-    validate(doc, &chunks, row.size.operations)?;
+    let (chunks, size) = measure(&segment, limit)?;
+    row.size.add(size, limit)?;
+    let findings = validate(doc, &before, &chunks, row.size.operations)?;
+    if findings.adds_content && row.size.memory() > limit {
+        return Err(too_large(limit));
+    }
     (row.about.heads, row.about.changes) = (heads_of(doc), row.size.changes);
     if row.about.heads.len() > MAX_HEADS {
         let text =
@@ -75,33 +79,15 @@ pub(crate) fn advance(
     let remaining =
         (2 * row.about.bytes as usize + MAX_INLINE_SEGMENT_BYTES).min(MAX_DOCUMENT_BYTES);
     let is_large = row.about.bytes as usize + segment.len() > remaining;
-    if before.is_empty() || is_large || row.next - row.first >= MAX_SEGMENTS {
-        (segment, row.first, row.about.bytes) = (snapshot(doc)?, row.next, 0);
-    }
-    row.about.bytes += segment.len() as u64;
-    row.next += 1;
-    Ok(Some(segment))
-}
-
-/// Automerge applies some changes after which no editor can load the document. Loading it is too slow for each
-/// keystroke, so that is done only for the kinds of changes that are known to do harm.
-fn check_loadable(
-    doc: &Automerge,
-    before: &[ChangeHash],
-    rebuilt: &[Chunk],
-) -> Result<(), ApiError> {
-    let hashes: HashSet<_> = rebuilt.iter().filter_map(|chunk| chunk.hash).collect();
-    let changes = doc.get_changes_meta(before);
-    if !changes.iter().all(|change| hashes.contains(&change.hash)) {
-        return Err(malformed("a change is not in Automerge's canonical form"));
-    }
-    let has_odd_numbers = |change: &ChangeMetadata<'_>| {
-        let earlier = change.deps.iter().filter_map(|hash| doc.get_change_meta_by_hash(hash));
-        change.max_op < change.start_op
-            || change.start_op != earlier.map(|it| it.max_op).max().unwrap_or(0) + 1
-    };
-    if changes.iter().any(has_odd_numbers) || rebuilt.iter().any(|chunk| chunk.has_marks) {
+    let has_many_segments = row.next - row.first >= MAX_SEGMENTS;
+    if before.is_empty() || is_large || has_many_segments || findings.needs_snapshot {
+        segment = snapshot(doc, !findings.adds_content)?;
+        (row.first, row.about.bytes) = (row.next, 0);
+    } else if findings.needs_load {
         Automerge::load(&doc.save_nocompress()).map_err(malformed)?;
     }
-    Ok(())
+    row.about.bytes += segment.len() as u64;
+    row.about.used_percent = row.used_percent(limit);
+    row.next += 1;
+    Ok(Some(segment))
 }

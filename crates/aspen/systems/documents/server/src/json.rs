@@ -65,7 +65,7 @@ fn find<'d>(doc: &'d impl ReadDoc, steps: &[String]) -> Option<(Value<'d>, ObjId
     steps.iter().try_fold(root, |(_, id), step| doc.get(&id, property(doc, &id, step)?).ok()?)
 }
 
-pub(crate) fn get(doc: &Automerge, path: &str) -> Result<String, ApiError> {
+pub(crate) fn get(doc: &impl ReadDoc, path: &str) -> Result<String, ApiError> {
     let (value, id) = find(doc, &steps(path)?).ok_or_else(|| absent(path))?;
     let mut out = String::new();
     print(doc, (value, id), MAX_JSON_DEPTH, &mut out).map(|()| out)
@@ -134,10 +134,6 @@ pub(crate) fn edit(
     if steps.len() + value.as_ref().map_or(0, depth) > MAX_JSON_DEPTH {
         return Err(too_large());
     }
-    let options = || {
-        let options = CommitOptions::default().with_time((now.0 / 1_000) as i64);
-        if message.is_empty() { options } else { options.with_message(message) }
-    };
     let mut txn = doc.transaction();
     match (steps.split_last(), value) {
         (None, Some(value @ Json::Object(_))) => {
@@ -151,12 +147,21 @@ pub(crate) fn edit(
             txn.delete(parent, property).map_err(malformed)?;
         }
     }
-    txn.commit_with(options());
-    // automerge-repo takes a document without changes for one that has not arrived.
-    if doc.is_empty() {
-        doc.empty_commit(options());
-    }
+    txn.commit_with(commit_options(message, now));
+    ensure_change(doc, message, now);
     Ok(())
+}
+
+pub(crate) fn commit_options(message: &str, now: UnixMillis) -> CommitOptions {
+    let options = CommitOptions::default().with_time((now.0 / 1_000) as i64);
+    if message.is_empty() { options } else { options.with_message(message) }
+}
+
+/// automerge-repo takes a document without changes for one that has not arrived.
+pub(crate) fn ensure_change(doc: &mut Automerge, message: &str, now: UnixMillis) {
+    if doc.is_empty() {
+        doc.empty_commit(commit_options(message, now));
+    }
 }
 
 fn set(
@@ -277,23 +282,26 @@ fn fill(
             fields.iter().try_for_each(|(key, value)| put(txn, differ, object, key.into(), value))
         }
         Json::Array(items) => fill_list(txn, differ, object, items),
-        // Automerge's own diff takes quadratic time.
-        Json::String(new) => {
-            let [old, new] = [&txn.text(object)?, new].map(|text| text.chars().collect::<Vec<_>>());
-            if old.is_empty() {
-                return txn.splice_text(object, 0, 0, &String::from_iter(new));
-            }
-            differ.texts(&old, &new).into_iter().try_for_each(|(gone, added)| {
-                txn.splice_text(
-                    object,
-                    added.start,
-                    gone.len() as isize,
-                    &String::from_iter(&new[added]),
-                )
-            })
-        }
+        Json::String(new) => fill_text(txn, differ, object, new),
         Json::Null | Json::Bool(_) | Json::Number(_) => Ok(()),
     }
+}
+
+/// Makes a text equal to a string. Automerge's own diff takes quadratic time.
+pub(crate) fn fill_text(
+    txn: &mut Transaction<'_>,
+    differ: &mut Differ,
+    text: &ObjId,
+    new: &str,
+) -> Result<(), AutomergeError> {
+    let old: Vec<_> = txn.text(text)?.chars().collect();
+    if old.is_empty() {
+        return txn.splice_text(text, 0, 0, new);
+    }
+    let new: Vec<_> = new.chars().collect();
+    differ.texts(&old, &new).into_iter().try_for_each(|(gone, added)| {
+        txn.splice_text(text, added.start, gone.len() as isize, &String::from_iter(&new[added]))
+    })
 }
 
 /// An item stays if it is equal, or has the same unique id. Any other item may mean another thing, and must

@@ -19,6 +19,8 @@ use net_types::{QuotaRule, lock};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
+use crate::Settings;
+use crate::alerts::Alerts;
 use crate::limits::*;
 use crate::presence::{Presence, Queued};
 use crate::rows::{DOCUMENTS, DocumentRow, not_found, try_again};
@@ -29,6 +31,13 @@ const LOAD_ATTEMPTS: usize = 3;
 
 pub(crate) struct Library {
     pub(crate) site: Site,
+    /// The most estimated memory of one document, in bytes.
+    pub(crate) document_limit: u64,
+    /// The size of `memory`.
+    cache_limit: u64,
+    /// The size of `sync_memory`.
+    pub(crate) sync_limit: u64,
+    pub(crate) alerts: Alerts,
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// For loaded documents and running imports.
     pub(crate) memory: FairSemaphore,
@@ -86,19 +95,28 @@ fn per_team(resource: &'static str, tasks: usize) -> FairSemaphore {
 }
 
 impl Library {
-    pub(crate) fn new(site: &Site) -> Self {
+    pub(crate) fn new(site: &Site, settings: &Settings) -> Self {
+        let bytes = |mib: u32| u64::from(mib) << 20;
+        let document_limit = bytes(settings.document_memory_mib);
+        let cache_limit =
+            bytes(settings.document_cache_mib).max(MIN_CACHED_DOCUMENTS * document_limit);
+        let sync_limit = bytes(settings.document_sync_mib);
         Self {
             site: site.clone(),
+            document_limit,
+            cache_limit,
+            sync_limit,
+            alerts: Alerts::new(),
             slots: Mutex::default(),
             memory: FairSemaphore::new(
-                "bytes of loaded documents",
-                MAX_LOADED_MEMORY,
-                QuotaRule::Fixed(MAX_LOADED_MEMORY / 2),
+                "bytes of loaded documents (--document-cache-mib)",
+                cache_limit,
+                QuotaRule::Fixed(cache_limit / 2),
             ),
             // The node cannot take this memory back, so two teams must not fill it.
             sync_memory: FairSemaphore::new(
-                "bytes of messages about documents",
-                MAX_SYNC_MEMORY,
+                "bytes for editors (--document-sync-mib)",
+                sync_limit,
                 QuotaRule::Half,
             ),
             threads: per_team("threads", THREADS_PER_TEAM),
@@ -228,14 +246,14 @@ impl Library {
     /// filled its quota loses only its own.
     pub(crate) fn reserve(&self, charge: &mut Permit, bytes: u64) -> Result<(), ApiError> {
         // The search reads all slots, so it makes space for further documents too.
-        let ample = bytes + MAX_LOADED_MEMORY / 32;
+        let ample = bytes + self.cache_limit / 32;
         if charge.resize(bytes).is_ok() {
             return Ok(());
         }
         let mut slots = self.all_slots();
         slots.sort_by_cached_key(|slot| Some(slot.loaded.try_lock().ok()?.as_ref()?.used_at));
         for mut cached in slots.iter().filter_map(|slot| slot.loaded.try_lock().ok()) {
-            let is_full = self.memory.used() + ample > MAX_LOADED_MEMORY;
+            let is_full = self.memory.used() + ample > self.cache_limit;
             cached.take_if(|loaded| is_full || loaded.row.team.as_deref() == charge.team());
             if charge.resize(ample).is_ok() {
                 break;
@@ -265,8 +283,14 @@ impl Library {
         let mut has_gap = false;
         loop {
             match watch.next().await {
-                Update::Reset => has_gap = true,
+                Update::Reset => {
+                    has_gap = true;
+                    self.alerts.forget_sizes();
+                }
                 Update::Rows(rows) => {
+                    for (name, row) in &rows {
+                        self.note_size(name, row.as_ref().map(|row| &row.value));
+                    }
                     let mut written = rows.iter().filter_map(|(_, row)| row.as_ref());
                     if written.any(|row| row.created == row.revision) {
                         self.creations.send_replace(());

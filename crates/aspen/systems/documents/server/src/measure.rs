@@ -3,7 +3,7 @@
 //! Columns are run-length encoded and may be deflated, so twenty bytes can stand for a billion operations.
 //! Automerge has no limits of its own. The format: <https://automerge.org/automerge-binary-format-spec>.
 //!
-//! Invariant: the time and the memory of a measurement are bounded by [`MAX_DOCUMENT_MEMORY`].
+//! Invariant: the time and the memory of a measurement are bounded by the limit of a document's memory.
 
 use std::io::Read;
 
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use flate2::bufread::DeflateDecoder;
 use ring::digest::{Context, SHA256};
 
-use crate::limits::{CHANGE_MEMORY, EMPTY_DOCUMENT_MEMORY, MAX_DOCUMENT_MEMORY, OPERATION_MEMORY};
+use crate::limits::{CHANGE_MEMORY, DELETION_RESERVE, EMPTY_DOCUMENT_MEMORY, OPERATION_MEMORY};
 
 pub(crate) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 /// Copies of a value that exist while it is applied.
@@ -23,9 +23,6 @@ const COPIES: u64 = 3;
 const COLUMNS: usize = 64;
 /// The bit of a column's specification that marks it as deflated.
 const DEFLATED: u64 = 8;
-/// The column with the kinds of operations, and the kind of a mark.
-pub(crate) const ACTIONS: u64 = 0x42;
-pub(crate) const MARK: u64 = 7;
 /// The columns with each operation's key in a map, and with the number of its successors.
 pub(crate) const KEYS: u64 = 0x15;
 const SUCCESSOR_COUNTS: u64 = 0x80;
@@ -57,24 +54,42 @@ impl Size {
         parts.into_iter().fold(EMPTY_DOCUMENT_MEMORY, u64::saturating_add)
     }
 
-    /// `TOO_LARGE` if no document may have the sum.
-    pub(crate) fn add(&mut self, other: Self) -> Result<(), ApiError> {
+    /// `TOO_LARGE` if no document may have the sum, not even after deletions.
+    pub(crate) fn add(&mut self, other: Self, limit: u64) -> Result<(), ApiError> {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.operations = self.operations.saturating_add(other.operations);
         self.changes = self.changes.saturating_add(other.changes);
         self.actors = self.actors.saturating_add(other.actors);
-        if self.memory() > MAX_DOCUMENT_MEMORY { Err(too_large()) } else { Ok(()) }
-    }
-
-    fn add_bytes(&mut self, bytes: u64) -> Result<(), ApiError> {
-        self.add(Self { bytes, ..Self::default() })
+        if self.memory() > with_reserve(limit) { Err(too_large(limit)) } else { Ok(()) }
     }
 }
 
-fn too_large() -> ApiError {
+/// A measurement under way.
+struct Tally {
+    size: Size,
+    limit: u64,
+}
+
+impl Tally {
+    fn add(&mut self, other: Size) -> Result<(), ApiError> {
+        self.size.add(other, self.limit)
+    }
+
+    fn add_bytes(&mut self, bytes: u64) -> Result<(), ApiError> {
+        self.add(Size { bytes, ..Size::default() })
+    }
+}
+
+/// A limit of a document, with the reserve for deletions.
+pub(crate) const fn with_reserve(limit: u64) -> u64 {
+    limit + limit / DELETION_RESERVE
+}
+
+pub(crate) fn too_large(limit: u64) -> ApiError {
     let text = format!(
-        "the document and its history would need more than {} MiB of memory. Continue in a new document",
-        MAX_DOCUMENT_MEMORY >> 20
+        "the document and its history would need more than {} MiB of memory. Drop the history with \
+         `aspen doc compact`, or raise --document-memory-mib",
+        limit >> 20
     );
     ApiError::new(ErrorCode::TooLarge, text)
 }
@@ -160,38 +175,37 @@ pub(crate) struct Chunk {
     pub(crate) hash: Option<ChangeHash>,
     /// The changes that must come first.
     pub(crate) dependencies: Vec<ChangeHash>,
-    /// Whether it is a change with marks of rich text, or with newer kinds of operations.
-    pub(crate) has_marks: bool,
+    /// The counter of a change's first operation. It is higher than all that the change refers to.
+    pub(crate) start: u64,
 }
 
-/// Splits bytes into their chunks, and adds up what they expand to.
-pub(crate) fn measure(bytes: &Bytes) -> Result<(Vec<Chunk>, Size), ApiError> {
+/// Splits bytes into their chunks, and adds up what they expand to. `limit` is a document's memory.
+pub(crate) fn measure(bytes: &Bytes, limit: u64) -> Result<(Vec<Chunk>, Size), ApiError> {
     let mut input = Reader(bytes);
     let mut chunks = Vec::new();
-    let mut size = Size::default();
+    let mut size = Tally { size: Size::default(), limit };
     while !input.0.is_empty() {
-        let start = bytes.len() - input.0.len();
+        let offset = bytes.len() - input.0.len();
         if input.take(4)? != MAGIC {
             return Err(malformed("it is neither a saved document nor a change"));
         }
         let checksum = input.take(4)?;
         let kind = input.take(1)?[0];
         let body = input.bytes()?;
-        let (hash, (dependencies, has_marks)) = match kind {
-            0 => (hash_of(0, body), document(body, &mut size).map(|()| (Vec::new(), false))?),
+        let (hash, (dependencies, start)) = match kind {
+            0 => (hash_of(0, body), document(body, &mut size).map(|()| (Vec::new(), 0))?),
             1 => (hash_of(1, body), change(body, &mut size)?),
-            2 => {
-                inflate(body).and_then(|body| Ok((hash_of(1, &body), change(&body, &mut size)?)))?
-            }
+            2 => inflate(body, limit)
+                .and_then(|body| Ok((hash_of(1, &body), change(&body, &mut size)?)))?,
             _ => return Err(malformed(format_args!("chunks of type {kind} are not supported"))),
         };
         if !hash.0.starts_with(checksum) {
             return Err(malformed("a checksum is wrong"));
         }
-        let bytes = bytes.slice(start..bytes.len() - input.0.len());
-        chunks.push(Chunk { bytes, hash: (kind != 0).then_some(hash), dependencies, has_marks });
+        let bytes = bytes.slice(offset..bytes.len() - input.0.len());
+        chunks.push(Chunk { bytes, hash: (kind != 0).then_some(hash), dependencies, start });
     }
-    Ok((chunks, size))
+    Ok((chunks, size.size))
 }
 
 pub(crate) fn hash_of(kind: u8, body: &[u8]) -> ChangeHash {
@@ -203,20 +217,20 @@ pub(crate) fn hash_of(kind: u8, body: &[u8]) -> ChangeHash {
     ChangeHash(hasher.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
-fn inflate(deflated: &[u8]) -> Result<Vec<u8>, ApiError> {
+fn inflate(deflated: &[u8], limit: u64) -> Result<Vec<u8>, ApiError> {
     let mut bytes = Vec::new();
-    let most = MAX_DOCUMENT_MEMORY / COPIES;
+    let most = limit / COPIES;
     DeflateDecoder::new(deflated).take(most).read_to_end(&mut bytes).map_err(malformed)?;
-    if bytes.len() as u64 == most { Err(too_large()) } else { Ok(bytes) }
+    if bytes.len() as u64 == most { Err(too_large(limit)) } else { Ok(bytes) }
 }
 
-/// Adds a change to `size`, and returns its dependencies and whether it has marks.
-fn change(body: &[u8], size: &mut Size) -> Result<(Vec<ChangeHash>, bool), ApiError> {
+/// Adds a change to `size`, and returns its dependencies and its first counter.
+fn change(body: &[u8], size: &mut Tally) -> Result<(Vec<ChangeHash>, u64), ApiError> {
     let mut input = Reader(body);
     let dependencies = input.hashes()?;
     let () = input.actor()?;
     let sequence = input.number()?;
-    let _start = input.number()?;
+    let start = input.number()?;
     let _time = input.signed()?;
     let _message = input.bytes()?;
     let others = input.actors()?;
@@ -229,10 +243,10 @@ fn change(body: &[u8], size: &mut Size) -> Result<(Vec<ChangeHash>, bool), ApiEr
         changes: 1,
         actors: (sequence == 1).into(),
     })?;
-    Ok((dependencies, found.has_marks))
+    Ok((dependencies, start))
 }
 
-fn document(body: &[u8], size: &mut Size) -> Result<(), ApiError> {
+fn document(body: &[u8], size: &mut Tally) -> Result<(), ApiError> {
     let mut input = Reader(body);
     let actors = input.actors()?;
     let _heads = input.hashes()?;
@@ -240,8 +254,8 @@ fn document(body: &[u8], size: &mut Size) -> Result<(), ApiError> {
     let changes = columns(&mut input, &layouts.0, size)?;
     let operations = columns(&mut input, &layouts.1, size)?;
     // A deletion is saved as a link, and gets a copy of its key back when it is loaded.
-    if operations.linked_key_bytes > MAX_DOCUMENT_MEMORY {
-        return Err(too_large());
+    if operations.linked_key_bytes > size.limit {
+        return Err(too_large(size.limit));
     }
     size.add(Size {
         bytes: changes.links.saturating_mul(32).saturating_add(body.len() as u64),
@@ -259,14 +273,13 @@ struct Counts {
     links: u64,
     /// The bytes of each key, times the successors of its operation.
     linked_key_bytes: u64,
-    has_marks: bool,
 }
 
 /// Counts the entries of columns, and adds the bytes that they gain by expansion to `size`.
 fn columns(
     input: &mut Reader<'_>,
     layout: &[(u64, u64)],
-    size: &mut Size,
+    size: &mut Tally,
 ) -> Result<Counts, ApiError> {
     let mut counts = Counts::default();
     let mut group = None;
@@ -278,7 +291,7 @@ fn columns(
         let id = spec >> 4;
         let kind = spec & 7;
         let data = input.take(len)?;
-        let inflated = (spec & DEFLATED != 0).then(|| inflate(data)).transpose()?;
+        let inflated = (spec & DEFLATED != 0).then(|| inflate(data, size.limit)).transpose()?;
         let data = inflated.as_deref().unwrap_or(data);
         size.add_bytes((data.len() as u64).saturating_sub(len))?;
         let column = Column::read(Runs::new(spec, data))?;
@@ -290,13 +303,14 @@ fn columns(
             }
             _ => {}
         }
-        counts.has_marks |= spec == ACTIONS && column.largest >= MARK;
         let entries = if group == Some(id) { &mut counts.links } else { &mut counts.rows };
         *entries = column.entries.max(*entries);
         match kind {
             Column::GROUP => (group, counts.links) = (Some(id), counts.links.max(column.sum)),
             Column::TEXT => size.add_bytes(column.sum)?,
-            Column::LENGTHS if column.sum > MAX_DOCUMENT_MEMORY / COPIES => return Err(too_large()),
+            Column::LENGTHS if column.sum > size.limit / COPIES => {
+                return Err(too_large(size.limit));
+            }
             _ => {}
         }
     }
@@ -308,7 +322,6 @@ fn columns(
 struct Column {
     entries: u64,
     sum: u64,
-    largest: u64,
 }
 
 impl Column {
@@ -330,7 +343,6 @@ impl Column {
     fn add(&mut self, times: u64, value: u64) {
         self.entries = self.entries.saturating_add(times);
         self.sum = self.sum.saturating_add(times.saturating_mul(value));
-        self.largest = self.largest.max(value);
     }
 }
 

@@ -11,15 +11,15 @@ use aspen_api::kv::Consistency;
 use aspen_api::limits::MAX_TOKEN_BYTES;
 use aspen_api::{ApiError, ErrorCode, Scope, choice, record};
 use aspen_blobs::{Hold, RowBlobs};
-use aspen_documents::Document;
 use aspen_documents::limits::{MAX_DOCUMENT_BYTES, MAX_DOCUMENT_NAME_BYTES};
+use aspen_documents::{Document, DocumentId, DocumentVersion, Refusal};
 use aspen_part::Site;
-use aspen_table::{Column, Hex, Table, Txn};
+use aspen_table::{AnyTable, Column, Hex, Table, Txn};
 use bytes::Bytes;
 use net_blobs::{BlobHash, KeepOptions};
 
-use crate::limits::MAX_INLINE_SEGMENT_BYTES;
-use crate::measure::Size;
+use crate::limits::{MAX_DATED_HEADS, MAX_INLINE_SEGMENT_BYTES};
+use crate::measure::{Size, with_reserve};
 
 /// The name that keeps the blobs of documents.
 const BLOBS: &str = "documents";
@@ -45,6 +45,13 @@ record! {
         pub name: String [MAX_DOCUMENT_NAME_BYTES],
         /// Whether the document was removed.
         pub is_removed: bool,
+    }
+
+    /// When the earlier versions of a document were stored.
+    #[derive(Default)]
+    pub struct Timeline {
+        /// The versions, the oldest first.
+        pub versions: Vec<DocumentVersion> [MAX_DATED_HEADS],
     }
 }
 
@@ -80,6 +87,13 @@ pub(crate) const DOCUMENTS: Table<String, DocumentRow> =
 
 pub(crate) const IDS: Table<String, IdRow> = Table::new("document_ids", "_sys:doc/id/{}");
 
+pub(crate) const TIMELINES: Table<String, Timeline> =
+    Table::new("document_timelines", "_sys:doc/timeline/{}");
+
+/// By id. The rows expire.
+pub(crate) const REFUSALS: Table<String, Refusal> =
+    Table::new("document_refusals", "_sys:doc/refusal/{}");
+
 pub(crate) const SEGMENTS: Table<(String, Hex), Segment> =
     Table::<(String, Hex), Segment>::new("document_segments", "_sys:doc/segment/{}:{}")
         .blobs(BLOBS, |segment| match segment {
@@ -102,6 +116,9 @@ record! {
 pub(crate) const PIECES: Table<(String, Hex, Hex), Piece> =
     Table::new("document_pieces", "_sys:doc/piece/{}:{}:{}");
 
+pub(crate) const TABLES: &[&dyn AnyTable] =
+    &[&DOCUMENTS, &IDS, &TIMELINES, &REFUSALS, &SEGMENTS, &PIECES];
+
 pub(crate) fn not_found(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("the document {name} does not exist"))
 }
@@ -111,6 +128,37 @@ pub(crate) fn try_again(why: impl core::fmt::Display) -> ApiError {
 }
 
 impl DocumentRow {
+    /// The row of a document before its first change.
+    pub(crate) fn new(name: String, id: DocumentId, team: Option<String>, now_ms: u64) -> Self {
+        let about = Document {
+            name,
+            id,
+            heads: Vec::new(),
+            changes: 0,
+            bytes: 0,
+            created_at_ms: now_ms,
+            updated_at_ms: now_ms,
+            used_percent: 0,
+            refusal: None,
+        };
+        let first = rand::random::<u64>() >> 1;
+        Self { about, team, first, next: first, size: Size::default() }
+    }
+
+    /// How much the document uses of the nearest limit. `limit` is the memory of a document.
+    pub(crate) fn used_percent(&self, limit: u64) -> u64 {
+        let stored = self.about.bytes.saturating_mul(100) / MAX_DOCUMENT_BYTES as u64;
+        stored.max(self.size.memory().saturating_mul(100) / limit)
+    }
+
+    /// Deletes all but the row itself, and keeps editors from bringing the document back.
+    pub(crate) fn retire(&self, txn: &Txn) {
+        let Document { name, id, .. } = &self.about;
+        self.delete_segments(txn, self.first..self.next);
+        txn.delete(&TIMELINES, name);
+        txn.set(&IDS, &id.to_string(), &IdRow { name: name.clone(), is_removed: true });
+    }
+
     pub(crate) fn segment_key(&self, number: u64) -> (String, Hex) {
         (self.about.name.clone(), Hex(number))
     }
@@ -166,10 +214,12 @@ impl Segment {
         match self {
             Self::Inline { bytes } => Ok(bytes),
             // A missing blob must not look like a missing document.
-            Self::Blob { hash } => Box::pin(site.blobs.get_bytes(hash, MAX_DOCUMENT_BYTES as u64))
-                .await
-                .map(Bytes::from)
-                .map_err(|error| try_again(format_args!("cannot read the document: {error}"))),
+            Self::Blob { hash } => {
+                Box::pin(site.blobs.get_bytes(hash, with_reserve(MAX_DOCUMENT_BYTES as u64)))
+                    .await
+                    .map(Bytes::from)
+                    .map_err(|error| try_again(format_args!("cannot read the document: {error}")))
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use core::future::ready;
 use core::time::Duration;
 use std::sync::Arc;
 
-use aspen_api::cluster::Done;
+use aspen_api::cluster::{Done, HealthReason};
 use aspen_api::kv::Consistency::Linearizable;
 use aspen_api::limits::MAX_WATCH_WAIT;
 use aspen_api::service::{BoxFuture, Caller, Family, Routes, Service, Tier};
@@ -12,7 +12,7 @@ use aspen_api::{ApiError, ErrorCode, Request, Role, Scope, family, invalid, team
 use aspen_documents::limits::*;
 use aspen_documents::*;
 use aspen_table::Hex;
-use automerge::{ChangeHash, ChangeMetadata};
+use automerge::ChangeMetadata;
 use bytes::Bytes;
 use net_task::FairSemaphore;
 use prometheus::PullingGauge;
@@ -20,13 +20,14 @@ use prometheus::core::Collector;
 use tokio::time::{Instant, timeout_at};
 
 use crate::advance::apply;
-use crate::library::{Library, Loaded, has_change, heads_of};
+use crate::copy::{unknown_change, view_at};
+use crate::library::{Library, Loaded, heads_of};
 use crate::limits::{OPERATION_MEMORY, SESSION_MEMORY};
 use crate::measure::measure;
 use crate::members::ForwardImport;
-use crate::rows::{DOCUMENTS, IDS, IdRow, PIECES, not_found, try_again};
+use crate::rows::{DOCUMENTS, PIECES, not_found, try_again};
 use crate::write::{Edit, New};
-use crate::{json, presence};
+use crate::{json, presence, versions};
 
 type ApiResult<T> = Result<T, ApiError>;
 
@@ -54,8 +55,15 @@ impl Service for Documents {
                 on_pool(import)(library, Caller { team: it.team, rights, ..caller }, it.import)
             })
             .on(&self.0, stage)
+            .on(&self.0, versions::find)
+            .on(&self.0, on_pool(versions::restore))
+            .on(&self.0, on_pool(compact))
             .on(&self.0, presence::relay)
             .on(&self.0, presence::read)
+    }
+
+    fn health_problems(&self) -> Vec<HealthReason> {
+        self.0.warnings().into_iter().map(|text| HealthReason { prevents: None, text }).collect()
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {
@@ -63,8 +71,9 @@ impl Service for Documents {
             let used = Box::new(move || memory.used() as f64);
             Box::new(PullingGauge::new(name, help, used).expect("the name is valid"))
         };
-        let Library { memory, sync_memory, .. } = &*self.0;
+        let Library { memory, sync_memory, alerts, .. } = &*self.0;
         vec![
+            Box::new(alerts.refusals.clone()),
             gauge(
                 "aspen_documents_loaded_bytes",
                 "Estimated memory of loaded documents.",
@@ -122,29 +131,22 @@ async fn show(library: Arc<Library>, _: Caller, request: ShowDocument) -> ApiRes
     let mut changes = slot.changes.subscribe();
     loop {
         let row = DOCUMENTS.get(&library.site.store, &slot.name).await?;
-        let about = row.ok_or_else(|| not_found(&slot.name))?.value.about;
-        if about.heads != request.known_heads || Instant::now() >= end {
-            return Ok(about);
+        let row = row.ok_or_else(|| not_found(&slot.name))?.value;
+        if row.about.heads != request.known_heads || Instant::now() >= end {
+            return library.describe(vec![row]).await?.pop().ok_or_else(|| not_found(&slot.name));
         }
         let _ = timeout_at(end, changes.changed()).await;
     }
 }
 
-fn unknown_change(hash: impl core::fmt::Display) -> ApiError {
-    ApiError::new(ErrorCode::NotFound, format!("the document has no change {hash}"))
-}
-
 async fn get(library: Arc<Library>, _: Caller, request: GetDocument) -> ApiResult<DocumentValue> {
     let GetDocument { name, path, at } = request;
     let read = move |Loaded { doc, .. }: &mut Loaded| {
-        let at: Vec<_> = at.iter().map(|id| ChangeHash(id.0)).collect();
-        if let Some(unknown) = at.iter().find(|hash| !has_change(doc, hash)) {
-            return Err(unknown_change(unknown));
+        if at.is_empty() {
+            return Ok(DocumentValue { json: json::get(doc, &path)?, heads: heads_of(doc) });
         }
-        let old = (!at.is_empty()).then(|| doc.fork_at(&at)).transpose();
-        let old = old.map_err(crate::measure::malformed)?;
-        let doc = old.as_ref().unwrap_or(doc);
-        Ok(DocumentValue { json: json::get(doc, &path)?, heads: heads_of(doc) })
+        let json = json::get(&view_at(&mut doc.clone(), &at)?, &path)?;
+        Ok(DocumentValue { json, heads: at })
     };
     library.read(&*library.slot(&name)?, Linearizable, read).await
 }
@@ -158,10 +160,18 @@ async fn edit(library: Arc<Library>, caller: Caller, request: EditDocument) -> A
     library.reserve(&mut charge, json.as_ref().map_or(0, String::len) as u64 * OPERATION_MEMORY)?;
     let edit: Edit = Box::new(move |doc, _| json::edit(doc, &path, json.as_deref(), &message, now));
     let result = library.change(&slot, &mut *slot.loaded.lock().await, id, edit).await;
+    or_first_reply(&library, &caller, result).await
+}
+
+/// A repeated request may fail because of its own effect. It gets its first reply then.
+pub(crate) async fn or_first_reply(
+    library: &Library,
+    caller: &Caller,
+    result: ApiResult<Document>,
+) -> ApiResult<Document> {
     match result {
-        // A repeated request may fail because of its own effect. It gets its first reply then.
         Err(error) if !error.code.is_retryable() => {
-            library.site.update(id, |_| ready(Err(error.clone()))).await
+            library.site.update(caller.request_id, |_| ready(Err(error.clone()))).await
         }
         result => result,
     }
@@ -189,9 +199,8 @@ async fn list(
         let limit = if is_folder { MAX_LISTED - documents.len() } else { 1 };
         let page = scan.limit(limit).page(&library.site.store).await?;
         let has_more = is_folder && page.next.is_some();
-        documents.extend(
-            page.values().map(|row| row.about).filter(|it| is_folder || it.name == *prefix),
-        );
+        let rows = page.values().filter(|row| is_folder || row.about.name == *prefix).collect();
+        documents.extend(library.describe(rows).await?);
         if has_more || documents.len() == MAX_LISTED {
             return Ok(DocumentList {
                 after: documents.last().map(|it| it.name.clone()),
@@ -247,11 +256,20 @@ async fn remove(
     let update = library.site.update(caller.request_id, |txn| async move {
         let row = txn.get(&DOCUMENTS, name).await?.ok_or_else(|| not_found(name))?;
         txn.delete(&DOCUMENTS, name);
-        row.delete_segments(&txn, row.first..row.next);
-        txn.set(&IDS, &row.about.id.to_string(), &IdRow { name: name.clone(), is_removed: true });
+        row.retire(&txn);
         Ok(row.about)
     });
     update.await
+}
+
+async fn compact(
+    library: Arc<Library>,
+    caller: Caller,
+    request: CompactDocument,
+) -> ApiResult<Document> {
+    let slot = library.slot(&request.name)?;
+    let result = library.drop_history(&slot, caller.request_id, request.at).await;
+    or_first_reply(&library, &caller, result).await
 }
 
 async fn export(
@@ -326,7 +344,8 @@ async fn import(
     library
         .reserve(&mut charge, request.staged.as_ref().map_or(0, |_| 2 * MAX_IMPORT_BYTES as u64))?;
     let bytes = assemble(&library, &request).await?;
-    let (chunks, size) = library.compute(&team, move || measure(&bytes)).await?;
+    let limit = library.document_limit;
+    let (chunks, size) = library.compute(&team, move || measure(&bytes, limit)).await?;
     library.reserve(&mut charge, size.memory())?;
     let ImportDocument { name, id, if_absent, .. } = request;
     let chunks = Arc::<[_]>::from(chunks);

@@ -33,6 +33,7 @@ use tokio::time::{Instant, interval_at, timeout};
 use self::frames::{Frame, FrameReader, Message};
 use self::messages::{Incoming, Outgoing, PeerMetadata, VERSION};
 use self::session::Session;
+use crate::alerts::cause_of;
 use crate::library::Library;
 use crate::limits::*;
 use crate::rows::try_again;
@@ -75,7 +76,9 @@ async fn open(
     let response = frames::accept(request.headers())?;
     let query = request.uri().query().unwrap_or_default().to_owned();
     let client = Client::new(library, shown.token().cloned(), &query).await?;
-    let charge = client.charge(SESSION_MEMORY as usize)?;
+    let charge = client.charge(SESSION_MEMORY as usize).inspect_err(|error| {
+        client.library.alerts.refused(cause_of(error), "", &client.team, &error.message);
+    })?;
     let upgrade = hyper::upgrade::on(request);
     net_task::spawn(async move {
         if let Ok(stream) = upgrade.await {
@@ -86,11 +89,13 @@ async fn open(
     Ok(response)
 }
 
-/// The writable prefix that covers all rights. After a restore, editors offer lost documents as new ones. Under
-/// any other prefix, such a document could get new readers.
+/// The token's only writable folder. Writable folders inside it do not count.
 pub(crate) fn default_prefix(rights: &[&NamedRight]) -> Option<String> {
-    let mut writable = rights.iter().filter(|it| it.role >= Role::Write).map(|it| &it.prefix);
-    writable.find(|prefix| rights.iter().all(|it| it.prefix.starts_with(*prefix))).cloned()
+    // A right to one document does not cover longer names.
+    let is_folder =
+        |it: &NamedRight| it.allows(Role::Write, Scope::Documents, &format!("{}\0", it.prefix));
+    let folders = || rights.iter().filter(|it| is_folder(it)).map(|it| &it.prefix);
+    folders().find(|outer| folders().all(|it| it.starts_with(*outer))).cloned()
 }
 
 impl Client {
@@ -168,7 +173,8 @@ impl Client {
             ended = self.send(queue, &mut output) => ended,
         };
         if matches!(error.code, ErrorCode::TooLarge | ErrorCode::AtCapacity) {
-            tracing::info!(error = ?error.message, "closed an editor's connection");
+            let reason = format!("closed the connection: {}", error.message);
+            self.library.alerts.refused(cause_of(&error), "", &self.team, &reason);
         } else {
             tracing::debug!(error = ?error.message, "an editor's connection ended");
         }

@@ -1,11 +1,14 @@
 //! Tests with a store in memory.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod full;
+mod honest;
 mod hostile;
 mod requests;
 mod sharing;
 mod sync;
 mod values;
+mod versions;
 
 use std::sync::Arc;
 
@@ -15,7 +18,11 @@ use aspen_documents::*;
 use automerge::transaction::Transactable;
 use automerge::{AutoCommit, ROOT};
 
+use crate::Settings;
 use crate::library::Library;
+
+/// The default memory of a document.
+const LIMIT: u64 = (crate::limits::DEFAULT_DOCUMENT_MIB as u64) << 20;
 
 struct Open;
 
@@ -50,9 +57,13 @@ struct Node {
 
 impl Node {
     async fn start() -> Self {
+        Self::with(&Settings::default()).await
+    }
+
+    async fn with(settings: &Settings) -> Self {
         let store = aspen_kv::Store(Arc::new(aspen_kv::MemoryStore::new()));
         let site = aspen_part::testing::site(store, tempfile::tempdir().unwrap()).await.unwrap();
-        let library = Arc::new(Library::new(&site));
+        let library = Arc::new(Library::new(&site, settings));
         let registry = Arc::new(
             Registry::new(Arc::new(Open)).with(crate::service::Documents(library.clone())).unwrap(),
         );
@@ -70,6 +81,12 @@ impl Node {
 
     async fn get(&self, name: &str, path: &str) -> Result<String, ErrorCode> {
         Ok(self.ask(GetDocument { name: name.into(), path: path.into(), at: vec![] }).await?.json)
+    }
+
+    /// The stored document, as a new editor loads it.
+    async fn load(&self, name: &str) -> AutoCommit {
+        let page = self.ask(ExportDocument { name: name.into(), from: None }).await.unwrap();
+        AutoCommit::load(&page.bytes).unwrap()
     }
 
     async fn import(&self, name: &str, bytes: &[u8]) -> Result<Document, ErrorCode> {

@@ -59,7 +59,9 @@ async fn create(
         }
     }
     let DocumentRow { about, team, .. } = saved;
-    let (chunks, size) = library.compute(&team, move || measure(&Bytes::from(bytes))).await?;
+    let limit = library.document_limit;
+    let (chunks, size) =
+        library.compute(&team, move || measure(&Bytes::from(bytes), limit)).await?;
     let mut charge = library.memory.empty(team.as_deref());
     library.reserve(&mut charge, size.memory())?;
     // A copy gets a new URL, so that the editors of the original do not change it.

@@ -4,14 +4,14 @@
 //! dependencies; a snapshot replaces segments only after it was loaded again; an import that adds nothing
 //! writes nothing.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aspen_api::kv::Consistency::Linearizable;
 use aspen_api::kv::Lifetime;
 use aspen_api::service::Caller;
 use aspen_api::team::{self, TeamName};
 use aspen_api::{ApiError, ErrorCode, RequestId, Role, Scope};
-use aspen_documents::{Document, DocumentId, ImportDocument, StageDocument};
+use aspen_documents::{ChangeId, Document, DocumentId, ImportDocument, StageDocument};
 use aspen_table::{Hex, Txn};
 use automerge::Automerge;
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use net_types::lock;
 use tokio::sync::oneshot;
 
 use crate::advance::{advance, apply, snapshot};
+use crate::copy::copy_version;
 use crate::library::{Library, Loaded, Slot};
 use crate::limits::{COMPACTION_SEGMENTS, PIECE_LIFETIME};
 use crate::measure::{Chunk, Size, malformed};
@@ -26,6 +27,7 @@ use crate::members::ForwardImport;
 use crate::rows::{
     DOCUMENTS, DocumentRow, IDS, IdRow, PIECES, Piece, SEGMENTS, Segment, try_again,
 };
+use crate::versions;
 
 /// Work that adds changes to the document with an id.
 pub(crate) type Edit = Box<dyn FnOnce(&mut Automerge, DocumentId) -> Result<(), ApiError> + Send>;
@@ -49,6 +51,11 @@ pub(crate) struct New {
 
 fn conflict(text: String) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
+}
+
+/// Fails the second attempt of a transaction, which would expect the same revision as the first.
+fn only_once(attempt: &OnceLock<()>) -> Result<(), ApiError> {
+    attempt.set(()).map_err(|()| try_again("another change came first"))
 }
 
 /// Takes the name and the id for a new document.
@@ -116,21 +123,55 @@ impl Library {
     ) -> Result<Document, ApiError> {
         let New { name, id, team, restorer } = new;
         let id = id.unwrap_or_else(|| DocumentId::from_random(rand::random()));
-        let now = self.site.member.wall().0;
-        let first = rand::random::<u64>() >> 1;
-        let (heads, changes, bytes, size) = Default::default();
-        let about =
-            Document { name, id, heads, changes, bytes, created_at_ms: now, updated_at_ms: now };
-        let mut row = DocumentRow { about, team: team.clone(), first, next: first, size };
-        let build = move || Ok((advance(&mut Automerge::new(), &mut row, edit)?, row));
-        let (bytes, row) = self.compute(&team, build).await?;
-        let bytes = bytes.ok_or_else(|| malformed("it has no changes"))?;
+        let row = DocumentRow::new(name, id, team, self.site.member.wall().0);
+        let (row, segment) = self.build(row, edit).await?;
         let about = &row.about;
         let restorer = restorer.as_ref();
-        self.store(request, &row, (first, bytes), |txn| async move {
-            claim(&txn, about, restorer).await
-        })
-        .await
+        self.store(request, &row, segment, |txn| async move { claim(&txn, about, restorer).await })
+            .await
+    }
+
+    /// Makes the first version of a document. Returns its row, and its segment with the number.
+    async fn build(
+        &self,
+        mut row: DocumentRow,
+        edit: Edit,
+    ) -> Result<(DocumentRow, (u64, Bytes)), ApiError> {
+        let limit = self.document_limit;
+        let team = row.team.clone();
+        let build = move || {
+            let bytes = advance(&mut Automerge::new(), &mut row, limit, edit)?;
+            let segment = (row.first, bytes.ok_or_else(|| malformed("it has no changes"))?);
+            Ok((row, segment))
+        };
+        self.compute(&team, build).await
+    }
+
+    /// Replaces a document with a copy of one version. The copy has a new id, because the editors of the old id
+    /// would bring the history back.
+    pub(crate) async fn drop_history(
+        &self,
+        slot: &Slot,
+        request: Option<RequestId>,
+        at: Vec<ChangeId>,
+    ) -> Result<Document, ApiError> {
+        let mut cached = slot.loaded.lock().await;
+        let Loaded { mut doc, row: old, revision, mut charge, .. } =
+            *self.refresh(slot, cached.take(), Linearizable).await?;
+        self.reserve(&mut charge, 2 * old.size.memory())?;
+        let now = self.site.member.wall();
+        let id = DocumentId::from_random(rand::random());
+        let row = DocumentRow::new(slot.name.clone(), id, old.team.clone(), now.0);
+        let fill: Edit = Box::new(move |new, _| copy_version(&mut doc, &at, new, "compact", now));
+        let (row, segment) = self.build(row, fill).await?;
+        let attempt = OnceLock::new();
+        let prepare = |txn: Txn| {
+            txn.expect(&DOCUMENTS, &slot.name, revision);
+            old.retire(&txn);
+            txn.set(&IDS, &id.to_string(), &IdRow { name: slot.name.clone(), is_removed: false });
+            core::future::ready(only_once(&attempt))
+        };
+        self.store(request, &row, segment, prepare).await
     }
 
     /// Writes a document's row and one segment, in the quotas of its team. `prepare` adds the conditions.
@@ -157,22 +198,20 @@ impl Library {
         Ok(about)
     }
 
-    /// Stores a loaded document's row, unless another leader has written it. Its segments began at `first`.
+    /// Stores a loaded document's row, unless another leader has written it. `old` is the stored row.
     async fn store_loaded(
         &self,
         request: Option<RequestId>,
         Loaded { row, revision, .. }: &Loaded,
-        first: u64,
+        old: &DocumentRow,
         segment: (u64, Bytes),
     ) -> Result<Document, ApiError> {
-        let attempt = std::sync::OnceLock::new();
-        let prepare = |txn: Txn| {
+        let attempt = &OnceLock::new();
+        let prepare = |txn: Txn| async move {
+            only_once(attempt)?;
             txn.expect(&DOCUMENTS, &row.about.name, *revision);
-            row.delete_segments(&txn, first..row.first);
-            // A second attempt would expect the same revision.
-            core::future::ready(
-                attempt.set(()).map_err(|()| try_again("another change came first")),
-            )
+            row.delete_segments(&txn, old.first..row.first);
+            versions::record(&txn, &old.about, &row.about).await
         };
         self.store(request, row, segment, prepare).await
     }
@@ -186,13 +225,14 @@ impl Library {
         edit: Edit,
     ) -> Result<Document, ApiError> {
         let mut loaded = self.refresh(slot, cached.take(), Linearizable).await?;
-        let DocumentRow { team, first, next, .. } = loaded.row.clone();
-        let work = move || Ok((advance(&mut loaded.doc, &mut loaded.row, edit)?, loaded));
-        let (segment, mut loaded) = self.compute(&team, work).await?;
+        let old = loaded.row.clone();
+        let limit = self.document_limit;
+        let work = move || Ok((advance(&mut loaded.doc, &mut loaded.row, limit, edit)?, loaded));
+        let (segment, mut loaded) = self.compute(&old.team, work).await?;
         let Some(segment) = segment else { return Ok(cached.insert(loaded).row.about.clone()) };
         self.reserve(&mut loaded.charge, loaded.row.size.memory())?;
         loaded.row.about.updated_at_ms = self.site.member.wall().0;
-        let about = self.store_loaded(request, &loaded, first, (next, segment)).await?;
+        let about = self.store_loaded(request, &loaded, &old, (old.next, segment)).await?;
         // A repeated request gets its first reply, and stores nothing.
         if about == loaded.row.about {
             if (loaded.row.next - loaded.row.first).is_multiple_of(COMPACTION_SEGMENTS) {
@@ -219,13 +259,14 @@ impl Library {
         if is_first {
             let cached = &mut *slot.loaded.lock().await;
             let group = core::mem::take(&mut *lock(&slot.merges));
-            let result = self.change(slot, cached, None, merge_all(&group)).await;
+            let result = self.change(slot, cached, None, self.merge_all(&group)).await;
             // One bad import must not fail the others.
             let is_mixed =
                 group.len() > 1 && result.as_ref().is_err_and(|error| !error.code.is_retryable());
             for merge in group {
                 let result = if is_mixed {
-                    self.change(slot, cached, None, merge_all(core::slice::from_ref(&merge))).await
+                    self.change(slot, cached, None, self.merge_all(core::slice::from_ref(&merge)))
+                        .await
                 } else {
                     result.clone()
                 };
@@ -250,33 +291,35 @@ impl Library {
             self.read(slot, Linearizable, |it| Ok((it.doc.clone(), it.row.clone()))).await?;
         let mut charge = self.memory.empty(old.team.as_deref());
         self.reserve(&mut charge, old.size.memory())?;
-        let bytes = self.compute(&old.team, move || snapshot(&copy)).await?;
+        let bytes = self.compute(&old.team, move || snapshot(&copy, true)).await?;
         let mut cached = slot.loaded.lock().await;
         let mut loaded = self.refresh(slot, cached.take(), Linearizable).await?;
         if loaded.row.first == old.first {
+            let stored = loaded.row.clone();
             loaded.row.first = old.next - 1;
             loaded.row.about.bytes = loaded.row.about.bytes - old.about.bytes + bytes.len() as u64;
-            self.store_loaded(None, &loaded, old.first, (old.next - 1, bytes)).await?;
+            self.store_loaded(None, &loaded, &stored, (old.next - 1, bytes)).await?;
         }
         *cached = Some(loaded);
         Ok(())
     }
-}
 
-fn merge_all(group: &[Merge]) -> Edit {
-    let group: Vec<_> = group.iter().map(|it| (it.id, it.size, it.chunks.clone())).collect();
-    Box::new(move |doc, own| {
-        let mut sum = Size::default();
-        for (id, size, _) in &group {
-            sum.add(*size)?;
-            if let Some(id) = id.filter(|id| *id != own) {
-                return Err(conflict(format!(
-                    "a document of this name exists already: it is {}, not {}",
-                    own.url(),
-                    id.url()
-                )));
+    fn merge_all(&self, group: &[Merge]) -> Edit {
+        let limit = self.document_limit;
+        let group: Vec<_> = group.iter().map(|it| (it.id, it.size, it.chunks.clone())).collect();
+        Box::new(move |doc, own| {
+            let mut sum = Size::default();
+            for (id, size, _) in &group {
+                sum.add(*size, limit)?;
+                if let Some(id) = id.filter(|id| *id != own) {
+                    return Err(conflict(format!(
+                        "a document of this name exists already: it is {}, not {}",
+                        own.url(),
+                        id.url()
+                    )));
+                }
             }
-        }
-        apply(doc, group.iter().flat_map(|(.., chunks)| chunks.iter()))
-    })
+            apply(doc, group.iter().flat_map(|(.., chunks)| chunks.iter()))
+        })
+    }
 }

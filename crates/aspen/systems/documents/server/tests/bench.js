@@ -2,15 +2,17 @@
 //
 // Fifty real clients fill a core, and then the bench measures them. So it runs twice: with light editors, which
 // speak the protocol but keep no document, and with real clients that edit a tenth as often.
+//
+// With the argument `marks`: the CPU time that a server spends on one bold word in a long document.
 import { fork } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as A from "@automerge/automerge";
 import { generateAutomergeUrl } from "@automerge/automerge-repo";
-import { Raw, address, children, connect, folder, form, token, until } from "./cluster.js";
+import { Raw, address, children, connect, cpuMs, folder, form, token, until } from "./cluster.js";
 
-const { EDITORS = 50, EDIT_MS = 2000, BENCH_SECONDS = 30 } = process.env;
+const { EDITORS = 50, EDIT_MS = 2000, BENCH_SECONDS = 30, KEYSTROKES = 260_000 } = process.env;
 // The last operation of each change, by its hash; and the number of each edit, by the start of its bytes.
 const [lastOps, numbers] = [new Map(), new Map()];
 const start = (change) => Buffer.from(change.subarray(0, 8)).toString("hex");
@@ -87,13 +89,58 @@ async function both(name, servers) {
   return median;
 }
 
+// A text with one change for each keystroke. Encoding the changes is much faster than typing them.
+function typed(count) {
+  const actor = randomBytes(16).toString("hex");
+  const changes = [];
+  for (let seq = 1, deps = []; seq <= count; seq++) {
+    const op = seq === 1
+      ? { action: "makeText", obj: "_root", key: "text" }
+      : { action: "set", obj: `1@${actor}`, elemId: seq === 2 ? "_head" : `${seq - 1}@${actor}`, insert: true, value: "word "[seq % 5] };
+    changes.push(A.encodeChange({ actor, seq, startOp: seq, time: 0, message: null, deps, ops: [{ ...op, pred: [] }] }));
+    deps = [createHash("sha256").update(changes.at(-1).subarray(8)).digest("hex")];
+  }
+  return A.save(A.applyChanges(A.init(), changes)[0]);
+}
+
+async function boldWord(name, server, processes, saved) {
+  const [raw, url, words] = [await Raw.at(server), generateAutomergeUrl(), 10];
+  let doc = A.load(saved);
+  const send = async (bytes) => {
+    const heads = A.getHeads(doc);
+    raw.sync(url, heads, [bytes], [{ lastSync: heads, bloom: new Uint8Array() }]);
+    await raw.next("sync", ({ data }) => `${A.decodeSyncMessage(data).heads}` === `${heads}`);
+  };
+  const bold = (word) => {
+    doc = A.change(doc, (it) => A.mark(it, ["text"], { start: 50 * word, end: 50 * word + 4 }, "bold", true));
+    return send(A.getLastLocalChange(doc));
+  };
+  // Waits until the server has finished its work in the background.
+  const used = async () => {
+    const total = () => processes.reduce((sum, it) => sum + cpuMs(it), 0);
+    await until("an idle server", async () => total() + 100 > (await sleep(2000), total()));
+    return total();
+  };
+  await send(saved);
+  await bold(0);
+  const before = await used();
+  for (let word = 1; word <= words; word++) await bold(word);
+  const each = ((await used()) - before) / words;
+  console.log(`${name}: ${each} ms of CPU for a bold word after ${KEYSTROKES} keystrokes`);
+  return each;
+}
+
 children.server = fork("server.js", [`${folder}/server`]);
 const [port] = await once(children.server, "message");
-const base = await both("automerge-repo's server", [`ws://127.0.0.1:${port}`]);
+const isMarks = process.argv[2] === "marks";
+const saved = isMarks && typed(Number(KEYSTROKES));
+const run = (name, servers, processes) => (isMarks ? boldWord(name, servers[0], processes, saved) : both(name, servers));
+const base = await run("automerge-repo's server", [`ws://127.0.0.1:${port}`], ["server"]);
 children.server.kill();
 await form();
 const shown = await token("doc-write:");
-const ours = await both("three nodes", [1, 2, 3].map((n) => address(n, shown)));
+const ours = await run("three nodes", [1, 2, 3].map((n) => address(n, shown)), [1, 2, 3]);
 // The line that `bench all` reads has the light editors.
-console.log(JSON.stringify({ name: "document-edit", unit: "ms", ours, base_name: "automerge-repo's server", base }));
+const name = isMarks ? "document-mark" : "document-edit";
+console.log(JSON.stringify({ name, unit: "ms", ours, base_name: "automerge-repo's server", base }));
 process.exit(0);

@@ -46,6 +46,12 @@ export async function token(right, ...flags) {
   return (await cli("token", "create", "--key-file", `${folder}/1/node_key`, "--capability", right, ...flags)).token;
 }
 
+/** The CPU time of a process so far, in milliseconds. */
+export function cpuMs(name) {
+  const fields = fs.readFileSync(`/proc/${children[name].pid}/stat`, "utf8").split(") ").at(-1).split(" ");
+  return 10 * (Number(fields[11]) + Number(fields[12]));
+}
+
 export async function metric(n, name) {
   const text = await (await fetch(`http://127.0.0.1:${firstPort + n}/metrics`)).text();
   return Number(text.match(new RegExp(`^${name}\\S* (.*)`, "m"))[1]);

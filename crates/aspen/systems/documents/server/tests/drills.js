@@ -5,11 +5,13 @@ import { createHash, randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as A from "@automerge/automerge";
-import { generateAutomergeUrl } from "@automerge/automerge-repo";
+import { Repo, generateAutomergeUrl } from "@automerge/automerge-repo";
 import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websocket";
 import esbuild from "esbuild";
 import { chromium } from "playwright-core";
+import { AspenAdapter } from "./aspen-adapter.js";
 import { Raw, address, cli, connect, folder, form, kill, leader, log, metric, node, peakMiB, start, token, until } from "./cluster.js";
+import { randomEdit, seeded } from "./honest.js";
 
 await form();
 const writer = await token("doc-write:team/");
@@ -26,6 +28,21 @@ async function editor(n, shown = writer) {
   const repo = await connect(address(n, shown));
   repos.push(repo);
   return repo;
+}
+
+// An editor with Aspen's adapter. `reaches` waits until a watcher has heard a state, and returns the status.
+function watched(n, shown = writer) {
+  const network = new AspenAdapter(address(n, shown));
+  const repo = new Repo({ network: [network] });
+  repos.push(repo);
+  const reaches = async (handle, state) => {
+    let status;
+    const stop = network.watch(handle, (it) => (status = it));
+    await until(state, () => status.state === state || (state === "saved" && assert.notEqual(status.state, "refused", status.reason)));
+    stop();
+    return status;
+  };
+  return { network, repo, reaches, find: async (url) => (await until("the peer", () => repo.peers.length), repo.find(url)) };
 }
 
 const drills = {
@@ -67,6 +84,12 @@ const drills = {
     await start(2);
     for (const page of [ann, bob]) await shows(page, "start middle end");
     assert.equal(await get(url.replace("automerge:", "team/"), "text"), "start middle end");
+    await ann.getByText("saved").waitFor();
+    await bob.goto("about:blank");
+    await bob.goto(`http://127.0.0.1:${port}/#token=${await token("doc-read:team/")}&node=${node(2)}&doc=${url}`);
+    await shows(bob, "start middle end");
+    await bob.fill("textarea", "a reader types");
+    await bob.getByText("refused, because the token may only read").waitFor();
     await Promise.all([browser.close(), pages.dispose()]);
   },
 
@@ -95,6 +118,74 @@ const drills = {
       await until("the edit", () => `${his.heads()}` === `${hers.heads()}`);
     }
     assert.deepEqual(await get("team/types"), { text: "a😀b\ufffccd", count: 3, list: [null, 5, "AQ=="] });
+  },
+
+  async "honest editors with marks, blocks and old versions are never refused"() {
+    for (let seed = 1; seed <= 9; seed++) {
+      const [random, editors] = [seeded(seed), [1, 2, 3].map((n) => watched(n))];
+      const first = editors[0].repo.create({ text: "hello world", list: [], count: new A.Counter(0) });
+      const before = first.heads();
+      first.change((doc) => A.mark(doc, ["text"], { start: 0, end: 5, expand: "none" }, "link", "x"));
+      first.changeAt(before, (doc) => A.splice(doc, ["text"], 5, 0, "!"));
+      await editors[0].reaches(first, "saved");
+      const handles = await Promise.all(editors.map(({ find }) => find(first.url)));
+      const versions = handles.map((it) => [it.heads()]);
+      for (let step = 0; step < 100; step++, await sleep(random(20))) {
+        const [who, edit] = [random(3), (doc) => randomEdit(doc, random)];
+        if (random(3)) handles[who].change(edit);
+        else handles[who].changeAt(versions[who].at(-1 - random(Math.min(4, versions[who].length))), edit);
+        versions[who].push(handles[who].heads());
+      }
+      await Promise.all(editors.map(({ reaches }, who) => reaches(handles[who], "saved")));
+      const late = await find(2, first.url);
+      await until("equal heads", () => handles.every((it) => `${it.heads()}` === `${late.heads()}`));
+      closeAll();
+    }
+  },
+
+  async "refusals reach the editor, the log, a metric and doc ls"() {
+    const [url, shown] = [await create("team/refusals"), await token("doc-read:team/", "--capability", "doc-write:team/me/")];
+    const counted = () => metric(2, 'aspen_documents_refusals_total{cause="forbidden"}');
+    const [before, { network, repo, find, reaches }] = [await counted(), watched(2, shown)];
+    const [own, foreign] = [repo.create({ a: 1 }), await find(url)];
+    for (const handle of [own, foreign]) await reaches(handle, "saved");
+    own.change((doc) => (doc.a = 2));
+    assert.equal(network.status(own).state, "saving");
+    await reaches(own, "saved");
+    assert.equal(await get(`team/me/${own.documentId}`, "a"), 2);
+    foreign.change((doc) => (doc.a = 1));
+    assert.match((await reaches(foreign, "refused")).reason, /may only read/);
+    await until("doc ls", async () => (await cli("doc", "ls", "team/refusals")).items[0].refused === "forbidden");
+    assert.match(log(2), /WARN.*refused an editor's changes.*team\/refusals/);
+    assert.equal(await counted(), before + 1);
+    await cli("doc", "rm", "--yes", `team/me/${own.documentId}`);
+    assert.equal((await reaches(own, "refused")).code, "removed");
+    const undecided = watched(1, await token("doc-write:a/", "--capability", "doc-write:b/"));
+    assert.match((await undecided.reaches(undecided.repo.create({ a: 1 }), "refused")).reason, /prefix=/);
+    // A pending attempt to reconnect would outlive the drill.
+    network.retryInterval = 0;
+    await cli("token", "revoke", shown);
+    await until("the revocation", () => /revoked/.test(network.status(foreign).reason));
+  },
+
+  async "open editors receive a restore, and hear of a compaction"() {
+    const { repo, find, reaches } = watched(3);
+    const handle = repo.create({ text: "one two", count: new A.Counter(1), day: new Date(5) });
+    // The time in a change does not count.
+    handle.change((doc) => A.mark(doc, ["text"], { start: 4, end: 7 }, "bold", true), { time: 4e9 });
+    handle.change((doc) => A.splitBlock(doc, ["text"], 0, { type: new A.ImmutableString("heading") }));
+    await reaches(handle, "saved");
+    const content = (it) => [A.spans(it.doc(), ["text"]), it.doc().count.value, it.doc().day];
+    const [name, wanted] = [`team/${handle.documentId}`, content(handle)];
+    const at = new Date((await cli("doc", "show", name)).updated_at_ms).toISOString();
+    handle.change((doc) => (A.splice(doc, ["text"], 0, 8, "gone"), doc.count.increment(5), delete doc.day), { time: 0 });
+    await reaches(handle, "saved");
+    await cli("doc", "restore", name, "--at", at);
+    await until("the restore", () => handle.doc().day);
+    assert.deepEqual(content(handle), wanted);
+    const { url } = await cli("doc", "compact", name, "--yes");
+    assert((await reaches(handle, "refused")).reason.includes(url));
+    assert.deepEqual(content(await find(url)), wanted);
   },
 
   async "ephemeral messages reach all members"() {

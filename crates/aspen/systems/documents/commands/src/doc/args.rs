@@ -2,8 +2,23 @@
 
 use std::path::PathBuf;
 
+use aspen_command::dates::parse_date;
 use aspen_documents::{ChangeId, DocumentId};
 use clap::Subcommand;
+
+/// A value of `--at`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum At {
+    Change(ChangeId),
+    /// Unix milliseconds.
+    Time(u64),
+}
+
+fn parse_at(text: &str) -> Result<At, String> {
+    text.parse().map(At::Change).or_else(|_| {
+        parse_date(text).map(At::Time).map_err(|why| format!("{why}, or a change of `doc history`"))
+    })
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DocCommand {
@@ -26,9 +41,10 @@ Examples:
         name: String,
         /// A path such as tasks.0.title, or a JSON Pointer such as /tasks/0/title.
         path: Option<String>,
-        /// Read the version after this change of `doc history`. Repeat it for concurrent changes.
-        #[arg(long, value_name = "CHANGE")]
-        at: Vec<ChangeId>,
+        /// Read an earlier version: a time such as "2h ago", or a change of `doc history`. Repeat it for
+        /// concurrent changes.
+        #[arg(long, value_name = "TIME|CHANGE", value_parser = parse_at)]
+        at: Vec<At>,
     },
     /// Set a value. Missing parents are created.
     #[command(after_help = "\
@@ -68,7 +84,7 @@ Examples:
         /// Only names with this prefix.
         prefix: Option<String>,
     },
-    /// Show a document's URL, size and version.
+    /// Show a document's URL, size and version, and why an editor's changes were last refused.
     #[command(after_help = "Example:\n  aspen doc show notes")]
     Show {
         /// The document's name.
@@ -82,6 +98,31 @@ Examples:
         /// The number of changes.
         #[arg(long, default_value = "100")]
         limit: std::num::NonZeroUsize,
+    },
+    /// Bring back an earlier version, as a new change. Open editors receive it, and the history stays.
+    #[command(after_help = "\
+Examples:
+  aspen doc restore team/plan --at \"yesterday 14:00\"
+  aspen doc restore team/plan --at \"2h ago\"")]
+    Restore {
+        /// The document's name.
+        name: String,
+        /// The version that the cluster had at a time, such as "2h ago", "yesterday 14:00" or
+        /// 2027-03-01T14:00:00Z. Or a change of `doc history`; repeat it for concurrent changes.
+        #[arg(long, required = true, value_name = "TIME|CHANGE", value_parser = parse_at)]
+        at: Vec<At>,
+    },
+    /// Drop the history of a document, and print its new URL. Editors must open the new URL.
+    #[command(after_help = "Example:\n  aspen doc compact team/plan")]
+    Compact {
+        /// The document's name.
+        name: String,
+        /// Keep an earlier version in place of the newest, as in `doc restore`.
+        #[arg(long, value_name = "TIME|CHANGE", value_parser = parse_at)]
+        at: Vec<At>,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Print a value as one line of JSON, now and whenever it changes. An absent value is null.
     #[command(after_help = "Example:\n  aspen doc watch notes title")]

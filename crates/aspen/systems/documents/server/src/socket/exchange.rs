@@ -30,7 +30,7 @@ pub(super) struct Exchange {
     has_received_changes: bool,
     /// Whether a reset has dropped changes. Only a new connection makes each client send them again.
     pub(super) has_lost_changes: bool,
-    /// Whether the client has changes that it may not store.
+    /// Whether the client's last message told of changes that it may not store.
     pub(super) has_refused_changes: bool,
 }
 
@@ -68,28 +68,29 @@ impl Exchange {
             + (HASH_MEMORY * self.state.sent_hashes.len()) as u64
     }
 
-    /// Moves the chunks whose dependencies are known to the front, and returns their number.
+    /// Moves the chunks for the next import to the front, and returns their number.
+    ///
+    /// Changes wait until all have arrived, because an edit of an old version can refer to a newer mark without
+    /// naming it as a dependency.
     fn sort_waiting(&mut self, doc: &Automerge) -> usize {
-        let mut hashes = HashSet::new();
+        let mut held = HashSet::new();
+        let is_read_only = self.state.read_only;
+        self.waiting.retain(|chunk| {
+            !is_read_only && chunk.hash.is_none_or(|it| !has_change(doc, &it) && held.insert(it))
+        });
+        self.waiting.sort_by_key(|chunk| chunk.start);
+        let newest = self.unanswered.as_ref().map(|message| &message.heads);
+        let heads = newest.or(self.state.their_heads.as_ref()).into_iter().flatten();
+        let mut needed = heads.chain(self.waiting.iter().flat_map(|chunk| &chunk.dependencies));
+        let is_complete = needed.all(|hash| held.contains(hash) || has_change(doc, hash));
         let mut bytes = 0;
-        let mut ready = Vec::new();
-        let mut later = Vec::new();
-        for chunk in core::mem::take(&mut self.waiting) {
-            let is_known = |hash| hashes.contains(hash) || has_change(doc, hash);
-            let fits = ready.is_empty() || bytes + chunk.bytes.len() <= MAX_FILE_PAGE_BYTES;
-            if self.state.read_only || chunk.hash.as_ref().is_some_and(is_known) {
-                continue;
-            } else if fits && chunk.dependencies.iter().all(is_known) {
-                hashes.extend(chunk.hash);
-                bytes += chunk.bytes.len();
-                ready.push(chunk);
-            } else {
-                later.push(chunk);
-            }
-        }
-        let count = ready.len();
-        self.waiting = ready.into_iter().chain(later).collect();
-        count
+        let is_ready = |chunk: &&Chunk| {
+            let is_first = bytes == 0;
+            bytes += chunk.bytes.len();
+            // A saved document needs nothing else.
+            (is_complete || chunk.hash.is_none()) && (is_first || bytes <= MAX_FILE_PAGE_BYTES)
+        };
+        self.waiting.iter().take_while(is_ready).count()
     }
 
     pub(super) fn step(&mut self, doc: &mut Automerge) -> Result<Step, ApiError> {

@@ -91,6 +91,9 @@ pub(crate) struct Outgoing<'m> {
     pub(crate) count: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message: Option<&'m str>,
+    /// The cause of a refusal. Stock adapters ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<&'m str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_metadata: Option<PeerMetadata<'m>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,8 +121,8 @@ pub(crate) struct SyncMessage {
 }
 
 impl SyncMessage {
-    /// Checks all counts before Automerge allocates memory for them.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, ApiError> {
+    /// Checks all counts before Automerge allocates memory for them. `limit` is a document's memory.
+    pub(crate) fn decode(bytes: &[u8], limit: u64) -> Result<Self, ApiError> {
         let mut input = Reader(bytes);
         let _version = input.take(1)?;
         let _heads = input.hashes()?;
@@ -150,7 +153,7 @@ impl SyncMessage {
         }
         // A waiting chunk must not keep the whole message in memory.
         let apart = |chunk: Chunk| Chunk { bytes: Bytes::copy_from_slice(&chunk.bytes), ..chunk };
-        let chunks = measure(&changes.into())?.0.into_iter().map(apart).collect();
+        let chunks = measure(&changes.into(), limit)?.0.into_iter().map(apart).collect();
         Ok(Self { rest, rest_bytes: without_changes.len(), chunks })
     }
 }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, ErrorCode, Role};
-use aspen_documents::{DocumentId, IfAbsent, ImportDocument};
+use aspen_documents::{DocumentId, IfAbsent, ImportDocument, RefusalCause};
 use automerge::Automerge;
 use net_task::Permit;
 use net_types::lock;
@@ -25,11 +25,12 @@ use super::Peer;
 use super::exchange::{Exchange, Step};
 use super::frames::oversized;
 use super::messages::{Incoming, Outgoing, SyncMessage};
+use crate::alerts::cause_of;
 use crate::library::Slot;
 use crate::limits::{MAX_EPHEMERAL_BYTES, SESSION_MEMORY, SOCKET_QUEUE};
 use crate::members::Ephemeral;
 use crate::presence::{self, Queued};
-use crate::rows::{IDS, not_found, try_again};
+use crate::rows::{DOCUMENTS, IDS, not_found, try_again};
 
 /// The first and the longest pause while the cluster cannot answer.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -45,8 +46,8 @@ pub(super) struct Session {
     open: Option<Open>,
     /// Whether the client has a copy, which it may offer as a new document.
     has_copy: bool,
-    /// Whether the client has heard why its changes are not stored.
-    is_warned: bool,
+    /// Why the client's changes are not stored, as it was last told.
+    refusal: Option<(RefusalCause, String)>,
     /// Whether the client could only read the document when it was last asked.
     is_reader: bool,
 }
@@ -62,6 +63,7 @@ struct Open {
 impl Session {
     pub(super) fn new(peer: Arc<Peer>, id: DocumentId) -> Result<Self, ApiError> {
         let charge = peer.client.charge(SESSION_MEMORY as usize)?;
+        peer.client.library.check_sync_memory();
         Ok(Self {
             peer,
             id,
@@ -69,7 +71,7 @@ impl Session {
             charge,
             open: None,
             has_copy: false,
-            is_warned: false,
+            refusal: None,
             is_reader: false,
         })
     }
@@ -148,11 +150,11 @@ impl Session {
         let was_reader = core::mem::replace(&mut self.is_reader, is_reader);
         let mut exchange = lock(&self.exchange);
         if was_reader && !is_reader {
-            if self.is_warned {
+            if self.refusal.is_some() {
                 // A client sends refused changes again only on a new connection.
                 exchange.has_lost_changes = true;
             }
-            exchange.state.read_only = self.is_warned;
+            exchange.state.read_only = self.refusal.is_some();
             // The client must hear that it can send changes.
             exchange.state.have_responded = false;
         }
@@ -198,12 +200,13 @@ impl Session {
             }
             return Ok(false);
         }
-        match library.compute(&team, move || SyncMessage::decode(&data)).await {
+        let limit = library.document_limit;
+        match library.compute(&team, move || SyncMessage::decode(&data, limit)).await {
             Ok(message) => {
                 self.has_copy = !message.rest.heads.is_empty();
                 lock(&self.exchange).receive(message);
             }
-            Err(error) if error.code == ErrorCode::TooLarge => self.reject(&error).await?,
+            Err(error) if !error.code.is_retryable() => self.reject(&error).await?,
             Err(error) => return Err(error),
         }
         self.charge.resize(lock(&self.exchange).memory())?;
@@ -213,14 +216,60 @@ impl Session {
     /// Takes no more changes of this document. The client still gets changes, and keeps its other documents.
     async fn reject(&mut self, error: &ApiError) -> Result<(), ApiError> {
         lock(&self.exchange).state.read_only = true;
-        self.warn(&error.message).await
+        let cause = cause_of(error);
+        let advice = if cause == RefusalCause::Invalid {
+            ". Discard the local copy, connect again, and repeat the edit"
+        } else {
+            ""
+        };
+        self.refuse(cause, format!("{}{advice}", error.message)).await
     }
 
-    async fn warn(&mut self, why: &str) -> Result<(), ApiError> {
-        if !core::mem::replace(&mut self.is_warned, true) {
-            tracing::info!(id = %self.id, error = ?why, "rejected an editor's changes");
+    /// Tells the client why its changes are not stored. Operators hear each reason once.
+    async fn refuse(&mut self, cause: RefusalCause, reason: String) -> Result<(), ApiError> {
+        let code = Some(cause.name());
+        self.peer.send(Outgoing { message: Some(&reason), code, ..self.message("error") }).await?;
+        let refusal = (cause, reason);
+        if self.refusal.as_ref() != Some(&refusal) {
+            let client = &self.peer.client;
+            let name = self.open.as_ref().map(|open| open.slot.name.as_str());
+            client.library.report(self.id, name, &client.team, cause, &refusal.1).await;
         }
-        self.peer.send(Outgoing { message: Some(why), ..self.message("error") }).await
+        self.refusal = Some(refusal);
+        Ok(())
+    }
+
+    /// Forgets a document that is gone or hidden, and tells a client with a copy why.
+    async fn close(&mut self) -> Result<(), ApiError> {
+        lock(&self.exchange).reset();
+        self.open = None;
+        if self.has_copy
+            && let Some((cause, reason)) = self.why_absent().await?
+        {
+            self.refuse(cause, reason).await?;
+        }
+        Ok(())
+    }
+
+    async fn why_absent(&self) -> Result<Option<(RefusalCause, String)>, ApiError> {
+        let client = &self.peer.client;
+        let store = &client.library.site.store;
+        let Some(owner) = IDS.get(store, &self.id.to_string()).await?.map(|row| row.value) else {
+            let text = "cannot create the document: the token has no writable folder, or several. Add \
+                        &prefix=FOLDER/ to the address, with a folder that the token may write";
+            return Ok(self.refusal.clone().or(Some((RefusalCause::Forbidden, text.into()))));
+        };
+        if !client.may(Role::Read, &owner.name) {
+            let text = "the token has no right to this document. Ask for doc-write";
+            return Ok(Some((RefusalCause::Forbidden, text.into())));
+        }
+        let name = &owner.name;
+        let text = match DOCUMENTS.get(store, name).await?.map(|row| row.value.about.id) {
+            Some(id) if id == self.id => return Ok(None),
+            Some(id) => format!("the document {name} was compacted or replaced. Open {}", id.url()),
+            None => format!("the document {name} was removed. Save your copy as a new document"),
+        };
+        Ok(Some((RefusalCause::Removed, text)))
     }
 
     /// Stores what the client has sent, and sends what it lacks.
@@ -229,9 +278,17 @@ impl Session {
         let data = loop {
             // A slow reader gets one message for all that has happened meanwhile.
             drop(self.peer.out.reserve().await);
-            let step = self.advance().await;
-            if !self.is_warned && lock(&self.exchange).has_refused_changes {
-                self.warn("the token may only read this document").await?;
+            let step = match self.advance().await {
+                Err(error) if error.code == ErrorCode::NotFound => {
+                    self.close().await.and(Err(error))
+                }
+                step => step,
+            };
+            if core::mem::take(&mut lock(&self.exchange).has_refused_changes) {
+                let read_only = "the token may only read this document. Ask for doc-write";
+                let (cause, reason) =
+                    self.refusal.clone().unwrap_or((RefusalCause::Forbidden, read_only.into()));
+                self.refuse(cause, reason).await?;
             }
             match step {
                 Ok(_) if lock(&self.exchange).has_lost_changes => {
@@ -244,14 +301,7 @@ impl Session {
                 // The next round closes the document.
                 Ok(Step::Send(_)) => {}
                 Ok(Step::Rest) => return Ok(()),
-                Err(error) if error.code == ErrorCode::NotFound => {
-                    lock(&self.exchange).reset();
-                    self.open = None;
-                    if self.has_copy && self.peer.client.prefix.is_none() && !self.is_warned {
-                        self.warn("to create documents, add &prefix=PREFIX to the address, with a prefix that the token may write").await?;
-                    }
-                    break None;
-                }
+                Err(error) if error.code == ErrorCode::NotFound => break None,
                 Err(error) if error.code.is_retryable() => {
                     tracing::debug!(id = %self.id, %error, "cannot sync a document; retrying");
                     sleep(pause).await;
@@ -287,6 +337,10 @@ impl Session {
         let slot = client.library.slot(&row.name)?;
         let changes = slot.changes.subscribe();
         let ephemeral = slot.ephemeral.subscribe();
+        if !lock(&self.exchange).state.read_only || self.is_reader {
+            // The reason for the document's absence no longer holds.
+            self.refusal = None;
+        }
         self.open = Some(Open { slot, changes, ephemeral, consistency: Consistency::Linearizable });
         Ok(row.name)
     }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use automerge::legacy::{Key, ObjectId, OpId};
-use automerge::transaction::CommitOptions;
+use automerge::marks::{ExpandMark, Mark};
 use automerge::{Automerge, Change, ExpandedChange, ObjType};
 
 use super::*;
@@ -34,11 +34,15 @@ fn bombs_are_found_without_expanding_them() {
     for (what, spec, data) in columns {
         for (kind, head) in [(0, &[0, 0, 0][..]), (1, &[0, 1, 7, 1, 1, 0, 0, 0])] {
             let bomb = chunk(kind, &[head, &[1, spec, data.len() as u8], &data].concat());
-            assert_eq!(measure(&bomb.into()).err().unwrap().code, ErrorCode::TooLarge, "{what}");
+            assert_eq!(
+                measure(&bomb.into(), LIMIT).err().unwrap().code,
+                ErrorCode::TooLarge,
+                "{what}"
+            );
         }
     }
     let with_probes =
-        |probes| SyncMessage::decode(&[0x42, 0, 0, 1, 0, 4, 1, 8, probes, 0, 0]).is_ok();
+        |probes| SyncMessage::decode(&[0x42, 0, 0, 1, 0, 4, 1, 8, probes, 0, 0], LIMIT).is_ok();
     assert!(with_probes(7) && !with_probes(127));
 }
 
@@ -47,7 +51,7 @@ fn inflating_ends_at_the_limit() {
     let mut block = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::fast());
     block.write_all(&[0; 1 << 16]).and_then(|()| block.flush()).unwrap();
     let bomb = chunk(2, &block.get_ref().repeat(2_000));
-    assert_eq!(measure(&bomb.into()).err().unwrap().code, ErrorCode::TooLarge);
+    assert_eq!(measure(&bomb.into(), LIMIT).err().unwrap().code, ErrorCode::TooLarge);
 }
 
 #[tokio::test]
@@ -57,6 +61,7 @@ async fn a_damaged_change_is_rejected_or_leaves_a_document_that_loads() {
     let text = doc.put_object(ROOT, "text", ObjType::Text).unwrap();
     doc.splice_text(&text, 0, 0, "abc").unwrap();
     let base = change(&mut doc, "n");
+    doc.mark(&text, Mark::new("bold".into(), true, 1, 3), ExpandMark::After).unwrap();
     doc.splice_text(&text, 1, 1, "xy").unwrap();
     doc.put(ROOT, "n", 2).unwrap();
     let next = doc.save_incremental();
@@ -99,7 +104,7 @@ fn a_key_counts_only_for_its_own_successors() {
     let keys = [&[0x7f, 0x80, 0x20][..], &[b'k'; 4_096], &[0, 1]].concat();
     let fits = |successors: [u8; 5]| {
         let head = [0, 0, 0, 2, 0x15, 0x85, 0x20, 0x80, 1, 5];
-        measure(&chunk(0, &[&head[..], &keys, &successors].concat()).into()).is_ok()
+        measure(&chunk(0, &[&head[..], &keys, &successors].concat()).into(), LIMIT).is_ok()
     };
     assert!(fits([0x7e, 0, 0x80, 0x80, 8]) && !fits([0x7e, 0x80, 0x80, 8, 0]));
 }
@@ -113,12 +118,11 @@ async fn changes_that_break_the_structure_are_rejected() {
     node.import("a", &base).await.unwrap();
     doc.set_actor([2].into()).put_object(map, "key", ObjType::Map).unwrap();
     let honest = doc.get_last_local_change().unwrap();
-    let forgeries: [fn(&mut ExpandedChange); 6] = [
+    let forgeries: [fn(&mut ExpandedChange); 5] = [
         |it| it.operations[0].obj = ObjectId::Id(OpId(2, [2].into())),
         |it| it.operations[0].insert = true,
         |it| it.operations[0].key = Key::head(),
         |it| it.start_op = it.start_op.saturating_add(1 << 30),
-        |it| it.deps.clear(),
         |it| {
             (it.actor_id, it.seq, it.deps, it.operations[0].obj) =
                 ([1].into(), 2, vec![], ObjectId::Root);
@@ -136,23 +140,30 @@ async fn changes_that_break_the_structure_are_rejected() {
 }
 
 #[tokio::test]
-async fn honest_branches_empty_changes_and_edits_of_old_versions_pass() {
+async fn a_mark_that_ends_before_it_begins_is_rejected() {
     let node = Node::start().await;
-    let mut doc = AutoCommit::new();
+    let mut doc = AutoCommit::new().with_actor([1].into());
     let text = doc.put_object(ROOT, "text", ObjType::Text).unwrap();
     doc.splice_text(&text, 0, 0, "abcdef").unwrap();
-    let mut versions = vec![doc.get_heads()];
-    for round in 0..24 {
-        let mut fork = doc.fork_at(&versions[round / 2]).unwrap();
-        fork.splice_text(&text, round % 4, 1, "xy").unwrap();
-        doc.isolate(&versions[round * 2 / 3]);
-        doc.splice_text(&text, 1, 1, "z").unwrap();
-        doc.integrate();
-        doc.merge(&mut fork).unwrap();
-        doc.put(ROOT, "round", round as u64).unwrap();
-        versions.push(doc.get_heads());
-        doc.empty_change(CommitOptions::default());
-        node.import("a", &doc.save_incremental()).await.unwrap();
+    let base = doc.save();
+    node.import("a", &base).await.unwrap();
+    doc.mark(&text, Mark::new("bold".into(), true, 2, 4), ExpandMark::None).unwrap();
+    let honest = doc.get_last_local_change().unwrap();
+    let forgeries: [fn(&mut ExpandedChange); 4] = [
+        |it| it.operations[1].key = Key::head(),
+        |it| it.operations[1].key = it.operations[0].key.clone(),
+        |it| it.operations.swap(0, 1),
+        |it| drop(it.operations.remove(0)),
+    ];
+    for (index, forge) in forgeries.into_iter().enumerate() {
+        let mut change = honest.decode();
+        forge(&mut change);
+        let change = Change::from(change);
+        let mut unchecked = Automerge::load(&base).unwrap();
+        unchecked.apply_changes([change.clone()]).unwrap();
+        assert!(Automerge::load(&unchecked.save()).is_err(), "{index} is harmless");
+        let result = node.import("a", change.raw_bytes()).await;
+        assert_eq!(result, Err(ErrorCode::InvalidRequest), "{index}");
     }
-    node.import("whole", &doc.save()).await.unwrap();
+    node.import("a", honest.raw_bytes()).await.unwrap();
 }

@@ -4,7 +4,7 @@ use aspen_api::kv::Consistency::Linearizable;
 use aspen_api::{ClientId, RequestId, Response};
 
 use super::*;
-use crate::limits::{DOCUMENT_IDLE_TIME, MAX_LOADED_MEMORY};
+use crate::limits::{DEFAULT_CACHE_MIB, DOCUMENT_IDLE_TIME};
 use crate::rows::SEGMENTS;
 
 async fn segments(node: &Node) -> usize {
@@ -60,7 +60,7 @@ async fn a_repeated_edit_happens_once() {
 #[tokio::test]
 async fn another_member_follows_snapshots_and_a_new_document_of_the_same_name() {
     let node = Node::start().await;
-    let other = Library::new(&node.library.site);
+    let other = Library::new(&node.library.site, &Settings::default());
     let slot = other.slot("a").unwrap();
     let read = async || {
         other.read(&slot, Linearizable, |it| crate::json::get(&it.doc, "n")).await.unwrap()
@@ -109,10 +109,10 @@ async fn documents_leave_memory_when_idle_or_crowded_but_not_for_a_greedy_team()
     let library = &node.library;
     node.create("a", "{}").await;
     node.get("a", "").await.unwrap();
-    let greedy =
-        library.reserve(&mut library.memory.empty(Some("team")), MAX_LOADED_MEMORY / 2 + 1);
+    let cache = u64::from(DEFAULT_CACHE_MIB) << 20;
+    let greedy = library.reserve(&mut library.memory.empty(Some("team")), cache / 2 + 1);
     assert!(greedy.is_err() && library.memory.used() > 0);
-    library.reserve(&mut library.memory.empty(None), MAX_LOADED_MEMORY).unwrap();
+    library.reserve(&mut library.memory.empty(None), cache).unwrap();
     assert_eq!(library.memory.used(), 0);
     node.get("a", "").await.unwrap();
     tokio::time::pause();

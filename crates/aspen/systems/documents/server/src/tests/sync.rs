@@ -65,8 +65,11 @@ impl Editor {
         };
         let document_id = Some(id.to_string());
         let data = Some(message.encode().into());
-        let answer =
+        let mut answer =
             self.ask(Outgoing { kind: "sync", document_id, data, ..Outgoing::default() }).await;
+        while answer.kind == "error" {
+            answer = self.next().await;
+        }
         (answer.kind != "doc-unavailable").then(|| Message::decode(&answer.data).unwrap())
     }
 }
@@ -106,7 +109,7 @@ async fn a_huge_frame_or_silence_ends_the_connection() {
 }
 
 #[test]
-fn the_default_prefix_covers_all_that_the_token_reads() {
+fn the_default_prefix_is_the_only_writable_folder() {
     let prefix = |rights: [&str; 2]| {
         crate::socket::default_prefix(
             &rights.map(|it| aspen_api::NamedRight::parse(it).unwrap()).each_ref(),
@@ -114,7 +117,9 @@ fn the_default_prefix_covers_all_that_the_token_reads() {
     };
     assert_eq!(prefix(["doc-write:a/b/", "doc-write:a/"]).unwrap(), "a/");
     assert_eq!(prefix(["doc-write:a/", "doc-write:b/"]), None);
-    assert_eq!(prefix(["doc-write:a/", "doc-read:"]), None);
+    assert_eq!(prefix(["doc-write:a/me/", "doc-read:a/"]).unwrap(), "a/me/");
+    assert_eq!(prefix(["doc-write:shared/plan", "doc-write:a/"]).unwrap(), "a/");
+    assert_eq!(prefix(["doc-write:shared/plan", "doc-read:"]), None);
 }
 
 #[tokio::test]
@@ -152,8 +157,11 @@ async fn a_foreign_id_or_an_oversized_message_fails_only_its_document() {
     let message =
         |id: &str| Outgoing { kind: "sync", document_id: Some(id.into()), ..Outgoing::default() };
     assert_eq!(editor.ask(message("other")).await.kind, "doc-unavailable");
-    let bytes =
-        Outgoing { data: Some(vec![0; limits::MAX_IMPORT_BYTES].into()), ..message(&id) }.encode();
+    let bytes = Outgoing {
+        data: Some(vec![0; limits::MAX_IMPORT_BYTES].into()),
+        ..message(&id)
+    }
+    .encode();
     let head = [&[0x82, 0xff][..], &(bytes.len() as u64).to_be_bytes(), &[0; 4]].concat();
     editor.0.write_all(&[head, bytes].concat()).await.unwrap();
     let answer = editor.next().await;
@@ -161,4 +169,27 @@ async fn a_foreign_id_or_an_oversized_message_fails_only_its_document() {
     // Only the start of a frame of 16 MiB arrives.
     editor.0.write_all(&[&[0x82, 0xff, 0, 0, 0, 0, 1][..], &[0; 1 << 17]].concat()).await.unwrap();
     assert!(node.library.sync_memory.used() < 1 << 20);
+}
+
+#[tokio::test]
+async fn an_edit_of_an_old_version_waits_for_the_mark_that_it_refers_to() {
+    let node = Node::start().await;
+    let mut editor = Editor::join(&node).await;
+    let (mut doc, [base, mark, edit]) = honest::edit_beside_a_newer_mark();
+    let id = node.import("a", &base).await.unwrap().id;
+    assert_eq!(editor.sync(id, doc.get_heads(), edit).await.unwrap().need.len(), 1);
+    assert_eq!(editor.sync(id, doc.get_heads(), mark).await.unwrap().heads, doc.get_heads());
+}
+
+#[tokio::test]
+async fn a_duplicate_actor_is_refused_and_listed() {
+    let node = Node::start().await;
+    let mut editor = Editor::join(&node).await;
+    let [mut first, mut twin] = [0; 2].map(|_| AutoCommit::new().with_actor([1].into()));
+    let id = node.import("a", &change(&mut first, "x")).await.unwrap().id;
+    let bytes = change(&mut twin, "y");
+    assert_eq!(editor.sync(id, twin.get_heads(), bytes).await.unwrap().heads, first.get_heads());
+    let list = node.ask(ListDocuments { prefix: String::new(), after: None }).await.unwrap();
+    assert_eq!(list.documents[0].refusal.as_ref().unwrap().cause, RefusalCause::Invalid);
+    assert_eq!(node.library.alerts.refusals.with_label_values(&["invalid"]).get(), 1);
 }

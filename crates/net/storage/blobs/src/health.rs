@@ -6,9 +6,8 @@ use net_metrics::Families;
 use net_types::lock;
 use prometheus::core::Collector;
 
-use crate::limits::MAX_PIECE_BYTES;
+use crate::BlobStorage;
 use crate::store::Store;
-use crate::{BlobStorage, Pressure};
 
 impl BlobStorage {
     /// Counts for Prometheus.
@@ -91,8 +90,8 @@ impl Store {
             "unreadable blobs: {unreadable}. The nodes that answer have too few of their shards. Start the other \
              nodes; if all run, `aspen blob scrub --wait` lists the lost blobs"
         );
-        let is_full = self.pressure().is_ok_and(|pressure| pressure == Pressure::Full)
-            || self.free_bytes().is_ok_and(|free| free < MAX_PIECE_BYTES as u64);
+        let pressure = self.pressure().unwrap_or_default();
+        let is_full = self.free_bytes().is_ok_and(|free| pressure.threatens_uploads(free));
         let full = "the space for files is almost used up, and uploads may fail. Enlarge the disk, or run \
                     `aspen blob gc`";
         let all = [(count > 0, text), (unreadable > 0, lost), (is_full, full.to_owned())];

@@ -1,9 +1,11 @@
 //! Disk pressure: classifies how full a node's space for blobs is.
 
 use net_disk::DiskUsage;
+use net_disk::limits::DISK_LOW_BYTES;
 use serde::{Deserialize, Serialize};
 
 use crate::Usage;
+use crate::limits::MAX_PIECE_BYTES;
 
 /// Below this multiple of what counts as almost full, the node is low on space.
 const LOW_SPACE_FACTOR: u64 = 4;
@@ -62,6 +64,12 @@ impl Pressure {
         }
     }
 
+    /// Whether uploads may soon fail, if so many more bytes fit. The percentage alone does not tell: a large
+    /// disk that is shared with other programs has many gigabytes left at 95 %.
+    pub(crate) fn threatens_uploads(self, free_bytes: u64) -> bool {
+        free_bytes < if self == Self::Full { DISK_LOW_BYTES } else { MAX_PIECE_BYTES as u64 }
+    }
+
     /// Its name.
     pub fn name(self) -> &'static str {
         match self {
@@ -112,6 +120,14 @@ mod tests {
             assert!(usage.is_short());
         }
         assert!(!Usage { free_bytes: 1 << 39, disk_bytes: 1 << 40, ..Usage::default() }.is_short());
+    }
+
+    #[test]
+    fn a_large_disk_with_gigabytes_left_takes_uploads() {
+        assert!(!Pressure::Full.threatens_uploads(5 << 30));
+        assert!(Pressure::Full.threatens_uploads(100 << 20));
+        assert!(!Pressure::Low.threatens_uploads(100 << 20));
+        assert!(Pressure::Low.threatens_uploads(0));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::kill::kill;
 use crate::ran::isolated;
 
 /// Time for anything to come about on a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running node; killed when dropped.
 pub(crate) struct Node {

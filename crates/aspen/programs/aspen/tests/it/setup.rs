@@ -13,6 +13,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Instant;
 
 use aspen_api::ClusterTicket;
 use serde_json::Value;
@@ -113,8 +114,14 @@ impl Machine {
 
     /// Waits until a command succeeds.
     fn eventually(&self, line: &str) -> Value {
-        let run = || self.cli(&format!("--json --timeout 3s {line}"));
-        until(line, || Some(run()).filter(|ran| ran.code == 0)).json()
+        let begun = Instant::now();
+        let run = || {
+            let ran = self.cli(&format!("--json --timeout 3s {line}"));
+            let has_time = begun.elapsed() < process::WAIT_TIMEOUT;
+            assert!(ran.code == 0 || has_time, "{line}: {} {}", ran.text(), ran.stderr);
+            (ran.code == 0).then_some(ran)
+        };
+        until(line, run).json()
     }
 
     /// Waits until the node stops for a later cluster.
@@ -211,7 +218,7 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     second.refuses(&["join", &one[..one.len() / 2]], "damaged");
 
     // A node that has joined reads and signs the commands of operators from its first start.
-    until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
+    laptop.eventually("cluster health");
     let maintenance = |verb: &str, of: &Machine| {
         laptop.cli(&format!("admin {verb}-maintenance --node {}", of.host))
     };
@@ -223,7 +230,7 @@ fn three_commands_make_a_cluster_whose_login_outlasts_the_first_machine() {
     assert_eq!(laptop.cli("kv get greeting").text().trim(), "hello");
     // Without flags, it still requires tokens.
     first.spawn(&[]);
-    until("health", || (laptop.cli("cluster health").code == 0).then_some(()));
+    laptop.eventually("cluster health");
     let own = process::ticket_path(&first.data());
     let refusal =
         laptop.cli(&format!("--json --ticket {} kv get greeting", own.display())).refusal();
@@ -252,7 +259,7 @@ fn a_node_dies_while_it_joins_and_later_ones_spread_the_voters_over_zones() {
     first.json(&format!("cluster transfer-leader --to {}", third.host));
     first.wait_for_voters(&[&first, &third, &fourth]);
     first.json("kv set greeting hello");
-    until("health", || (first.cli("cluster health").code == 0).then_some(()));
+    first.eventually("cluster health");
     // A fourth voter gives its vote back.
     first.json(&format!("cluster promote {} --force", second.host));
     first.wait_for_voters(&[&first, &third, &fourth]);

@@ -8,6 +8,10 @@ use std::time::Duration;
 
 /// How often to check whether the command has ended. A process that it has left behind can keep the pipe open.
 const POLL: Duration = Duration::from_secs(1);
+/// The summary repeats at most so many lines about the causes of a suite's failure.
+const MAX_CAUSE_LINES: usize = 40;
+/// Characters of such a line.
+const MAX_CAUSE_CHARS: usize = 500;
 
 /// The tests that the output of a suite names.
 #[derive(Debug, Default)]
@@ -18,10 +22,30 @@ pub(super) struct Tests {
     pub(super) run: Vec<String>,
     /// The tests in Rust, Python, JavaScript or Go that have failed.
     pub(super) failed: Vec<String>,
+    /// The lines that say why something failed. Often the end of the output is all that remains of a run.
+    pub(super) causes: Vec<String>,
+    /// How many of the next lines belong to the last cause.
+    cause_lines_left: usize,
 }
 
 impl Tests {
+    fn read_cause(&mut self, line: &str) {
+        if line.starts_with("thread '") && line.contains(" panicked at ") {
+            self.cause_lines_left = 2;
+        } else if line.starts_with("FAILED  ") {
+            // The house rules and the test of the documents report in this form.
+            self.cause_lines_left = 10;
+        } else if line.starts_with("ok      ") {
+            self.cause_lines_left = 0;
+        }
+        if self.cause_lines_left > 0 && self.causes.len() < MAX_CAUSE_LINES {
+            self.cause_lines_left -= 1;
+            self.causes.push(line.chars().take(MAX_CAUSE_CHARS).collect());
+        }
+    }
+
     fn read(&mut self, line: &str) {
+        self.read_cause(line);
         self.has_rust_result |= line.starts_with("test result:");
         // A child process of a test may have begun the line.
         let rust = line.split_once(" ... ").and_then(|(start, result)| {
@@ -73,6 +97,16 @@ pub(super) fn watch(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_causes_of_failures_are_kept() {
+        let mut tests = Tests::default();
+        let panic = ["thread 'keys::get' (7) panicked at keys.rs:1:1:", "no such key"];
+        let page = ["FAILED  docs/kv.md:3: aspen kv get a", "exit code 3"];
+        let lines = [&panic[..], &["stack backtrace:"], &page, &["ok      docs/logs.md"]];
+        lines.concat().iter().for_each(|line| tests.read(line));
+        assert_eq!(tests.causes, [panic, page].concat());
+    }
 
     #[test]
     fn failed_tests_are_found_in_each_language() {

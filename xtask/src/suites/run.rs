@@ -216,6 +216,7 @@ impl<'a> Run<'a> {
         {
             faults.push(format!("again: cargo xtask test {} -- {name}", suite.name));
         }
+        faults.extend(tests.causes.iter().map(|line| format!("| {line}")));
         faults.push(format!("output: {}", path.display()));
         Ok(Outcome::Failed(faults))
     }

@@ -20,6 +20,7 @@ use crate::error::fail;
 use crate::numeric;
 use crate::session::Session;
 use crate::settings::Options;
+use crate::statement::Snapshot;
 
 pub(crate) fn row_too_large<T>() -> Result<T> {
     let most = MAX_RESULT_BYTES >> 20;
@@ -34,14 +35,14 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
     let Ok([parsed]) = <[_; 1]>::try_from(session.parse(&query.sql).await?) else {
         return fail(ErrorKind::Invalid, "give exactly one query, such as SHOW TABLES");
     };
-    session.begin().await;
+    session.begin().await?;
     let plan = bind(session, session.plan(parsed).await?, &query.parameters).await?;
     let plan = session.analyse(plan).await?;
     let schema = plan.columns().clone();
     let timeout = Duration::from_millis(query.timeout_ms);
     let allows_partial = query.allows_partial;
-    let (statement, mut batches) =
-        session.run(plan, Options { timeout, allows_partial, ..Options::default() }).await?;
+    let options = Options { timeout, allows_partial, ..Options::default() };
+    let (statement, mut batches) = session.run(plan, options, Snapshot::new(&session.link)).await?;
     let send = |output| session.link.call(Call::Send(Ok(output)));
     let columns = schema.iter().map(|(table, field)| {
         // Rows become objects, so two columns need two names.
@@ -67,7 +68,7 @@ pub(crate) async fn run(session: &Session, query: Query) -> Result<Output> {
             }
         }
     }
-    Ok(Output::End(statement.notices()))
+    Ok(Output::End(statement.take_notices()))
 }
 
 /// Gives the parameters their values. A text takes the type that its position needs.
@@ -110,7 +111,7 @@ fn exact(parameter: usize, value: &serde_json::Number) -> Result<ScalarValue> {
 }
 
 /// Decimals, infinities and types that JSON lacks become text.
-fn values(array: &dyn Array) -> Result<Vec<Value>> {
+pub(crate) fn values(array: &dyn Array) -> Result<Vec<Value>> {
     let options = FormatOptions::new();
     let nulls = array.logical_nulls();
     let formatter = ArrayFormatter::try_new(array, &options)?;

@@ -5,11 +5,15 @@ use std::ops::ControlFlow::{self, Continue};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArguments, Query, Statement, TableFactor, Visit, Visitor,
+    Expr, FunctionArguments, Query, Statement, TableFactor, Value, Visit, Visitor, VisitorMut,
+    visit_expressions_mut,
 };
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::error::refuse;
+use crate::translate::column;
 
 const FUNCTIONS: [&str; 9] = [
     "array_lower",
@@ -23,11 +27,15 @@ const FUNCTIONS: [&str; 9] = [
     "session_user",
 ];
 
+/// These are ours, so they work beside data.
+const OWN_FUNCTIONS: [&str; 2] = ["pg_advisory_unlock_all", "pg_size_pretty"];
+
 /// Whether a word shows that a driver asks about the database itself.
 pub(crate) fn is_named_by(token: &Token) -> bool {
     let Token::Word(word) = token else { return false };
     let word = word.value.to_ascii_lowercase();
-    word.starts_with("pg_") || word.ends_with("_privilege") || FUNCTIONS.contains(&&*word)
+    let is_system = word.starts_with("pg_") && !OWN_FUNCTIONS.contains(&&*word);
+    is_system || word.ends_with("_privilege") || FUNCTIONS.contains(&&*word)
 }
 
 /// Lets a statement read the catalogue alone, or ask for a plain value such as `current_user`.
@@ -43,6 +51,42 @@ pub(crate) fn check(statement: &Statement, is_data: impl Fn(&str) -> bool) -> Re
         )
     } else {
         Ok(())
+    }
+}
+
+/// The catalogue has the names of functions where PostgreSQL has their ids, and `-` for the id 0. ADBC asks for
+/// the types with such functions when it connects.
+pub(crate) fn compare_functions_by_name(statement: &mut Statement) {
+    let _ = visit_expressions_mut(statement, |test| {
+        if let Expr::BinaryOp { left, right, .. } = test
+            && column(left).is_some_and(|name| name == "typreceive" || name == "typsend")
+            && right.to_string() == "0"
+        {
+            **right = Expr::value(Value::SingleQuotedString("-".into()));
+        }
+        Continue::<()>(())
+    });
+}
+
+/// Stands in for `pg_indexes`, which DuckDB reads when it attaches.
+const NO_INDEXES: &str = "(SELECT '' AS schemaname, '' AS tablename, '' AS indexname, '' AS indexdef WHERE false) pg_indexes";
+
+/// Adds the views that the library lacks.
+pub(crate) struct MissingViews;
+
+impl VisitorMut for MissingViews {
+    type Break = ParserError;
+
+    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<ParserError> {
+        if matches!(table, TableFactor::Table { name, alias: None, .. } if name.to_string().ends_with("pg_indexes"))
+        {
+            let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(NO_INDEXES);
+            match parser.and_then(|mut it| it.parse_table_factor()) {
+                Ok(empty) => *table = empty,
+                Err(error) => return ControlFlow::Break(error),
+            }
+        }
+        Continue(())
     }
 }
 

@@ -7,8 +7,6 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, TryCast};
 use net_sql_wire::{Conditions, Operand, Range, RangeSet, number_key};
 
-use crate::exact::Check;
-
 /// The conditions of rows that pass all filters.
 pub(crate) fn of_all<'e>(filters: impl IntoIterator<Item = &'e Expr>) -> Conditions {
     let mut all: Vec<(Operand, RangeSet)> = Vec::new();
@@ -34,7 +32,6 @@ fn of(filter: &Expr) -> Vec<(Operand, RangeSet)> {
             };
             of(left).into_iter().filter_map(either).collect()
         }
-        Expr::ScalarFunction(call) if Check::Unmerged.is(filter) => of_all(&call.args).0,
         _ => single(filter).into_iter().collect(),
     }
 }

@@ -4,7 +4,9 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Expr, Statement, VisitMut, visit_expressions_mut,
+};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -13,8 +15,9 @@ use datafusion_postgres::datafusion_pg_catalog::sql::PostgresCompatibilityParser
 use net_sql_wire::ErrorKind;
 use net_sql_wire::limits::MAX_QUERY_BYTES;
 
-use crate::catalog;
 use crate::error::{fail, refuse};
+use crate::translate::translate;
+use crate::{catalog, guards};
 
 const OWN_TABLES: &str =
     "SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1";
@@ -28,9 +31,14 @@ pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<St
         return fail(ErrorKind::Invalid, format!("a query has at most {MAX_QUERY_BYTES} bytes"));
     }
     let dialect = PostgreSqlDialect {};
-    let tokens =
+    let mut tokens =
         Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(ParserError::from)?;
-    ensure_no_precision(&tokens)?;
+    // The parser does not know this other name of `ROLLBACK`.
+    if let Some(TokenWithSpan { token, .. }) = tokens.first_mut()
+        && matches!(token, Token::Word(word) if word.keyword == Keyword::ABORT)
+    {
+        *token = Token::make_keyword("ROLLBACK");
+    }
     let needs_catalog = tokens.iter().any(|it| catalog::is_named_by(&it.token));
     let has_distinct = tokens
         .iter()
@@ -39,7 +47,13 @@ pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<St
         .with_tokens_with_locations(tokens.into_iter().flat_map(split_sign).collect())
         .parse_statements();
     let mut statements = if needs_catalog {
-        let rewritten = CATALOG_PARSER.parse(sql)?;
+        let mut rewritten = CATALOG_PARSER.parse(sql)?;
+        rewritten.iter_mut().for_each(catalog::compare_functions_by_name);
+        if let ControlFlow::Break(error) =
+            VisitMut::visit(&mut rewritten, &mut catalog::MissingViews)
+        {
+            return Err(error.into());
+        }
         // The rewritten ones may have lost a subquery.
         plain
             .as_ref()
@@ -70,21 +84,10 @@ pub(crate) fn parse(sql: &str, is_data: impl Fn(&str) -> bool) -> Result<(Vec<St
             }
             *statement = again(statement)?;
         }
-        crate::gaps::adapt(statement)?;
+        guards::syntax::check(statement)?;
+        translate(statement)?;
     }
     Ok((statements, needs_catalog))
-}
-
-/// The parser drops the precision of `interval(0) '1.9 seconds'`.
-fn ensure_no_precision(tokens: &[TokenWithSpan]) -> Result<()> {
-    let tokens =
-        || tokens.iter().map(|it| &it.token).filter(|it| !matches!(it, Token::Whitespace(_)));
-    let is_precision = |pair: (&Token, &Token)| matches!(pair, (Token::Word(word), Token::LParen) if word.keyword == Keyword::INTERVAL);
-    if tokens().zip(tokens().skip(1)).any(is_precision) {
-        refuse("parentheses after interval. Write interval '1.5 seconds'")
-    } else {
-        Ok(())
-    }
 }
 
 /// The parser reads `a IS DISTINCT FROM b AND c` as `a IS DISTINCT FROM (b AND c)`. This puts the comparison in

@@ -11,7 +11,6 @@ use datafusion::DATAFUSION_VERSION;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::ipc::MetadataVersion;
 use datafusion::arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
-use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
@@ -19,11 +18,11 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{displayable, execute_stream};
 use datafusion_proto::bytes::{physical_plan_from_bytes, physical_plan_to_bytes};
 use futures_util::stream::unfold;
 use futures_util::{StreamExt, TryStreamExt};
@@ -34,10 +33,10 @@ use crate::error::fail;
 use crate::link::Link;
 use crate::logs::LogRead;
 use crate::session::base_context;
-use crate::settings::Options;
+use crate::settings::{Options, UTC};
 use crate::source::{Batches, Plan, Source, SourceExec};
-use crate::statement::Statement;
-use crate::tables::{NodeTable, TableRead};
+use crate::statement::{Snapshot, Statement};
+use crate::tables::TableRead;
 
 /// Bytes of results after which a step reads no further events.
 const ENOUGH_BYTES: usize = 2 << 20;
@@ -55,6 +54,12 @@ fn is_splittable(plan: &Plan) -> bool {
         None if plan.is::<SortExec>() => plan.fetch().is_some(),
         None => plan.is::<FilterExec>() || plan.is::<ProjectionExec>(),
     }
+}
+
+/// Whether an operator calls `to_timestamp` or a relative. At a replica, they would use UTC.
+fn reads_time_zone(plan: &Plan) -> bool {
+    let text = displayable(&**plan).one_line().to_string();
+    text.contains("to_timestamp") || text.contains("unixtime")
 }
 
 fn with_input(plan: Plan, input: &Plan) -> Result<Plan> {
@@ -93,8 +98,12 @@ impl SplitAtLogs {
 }
 
 impl PhysicalOptimizerRule for SplitAtLogs {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+        let is_in_utc = config.execution.time_zone.as_deref() == Some(UTC);
         plan.transform_up(|plan| {
+            if !is_in_utc && reads_time_zone(&plan) {
+                return Ok(Transformed::no(plan));
+            }
             Ok(self.split(&plan).map_or(Transformed::no(plan), Transformed::yes))
         })
         .data()
@@ -110,7 +119,7 @@ impl PhysicalOptimizerRule for SplitAtLogs {
 }
 
 /// The events of a step. The node counts each page that it gives out as done, so this never reads ahead.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Events {
     read: Arc<TableRead>,
     has_enough: Arc<AtomicBool>,
@@ -147,17 +156,18 @@ pub(crate) async fn run(link: &Arc<Link>, fragment: Fragment) -> Result<Output> 
     }
     let context = base_context()?.task_ctx();
     let has_enough = Arc::new(AtomicBool::new(false));
-    let schema = Arc::new(NodeTable::logs("").schema().project(&fragment.columns)?);
     let read = Arc::new(TableRead {
-        statement: Statement::new(link, Options::default(), false),
+        statement: Statement::new(link, Snapshot::new(link), Options::default(), false),
         scan: Scan { columns: fragment.columns, ..Scan::default() },
         how: String::new(),
         reads_ahead: false,
     });
-    let events = SourceExec::plan(Events { read, has_enough: has_enough.clone() }, schema);
+    let events = Events { read, has_enough: has_enough.clone() };
     let plan =
         physical_plan_from_bytes(&fragment.plan, &context)?.transform_up(|plan| match plan {
-            _ if plan.is::<EmptyExec>() => Ok(Transformed::yes(events.clone())),
+            _ if plan.is::<EmptyExec>() => {
+                Ok(Transformed::yes(SourceExec::plan(events.clone(), plan.schema())))
+            }
             _ if is_splittable(&plan) => Ok(Transformed::no(plan)),
             _ => fail(ErrorKind::Invalid, format!("a replica does not run {}", plan.name())),
         });

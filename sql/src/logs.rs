@@ -21,6 +21,8 @@ use net_sql_wire::limits::MAX_ENGINE_CALLS;
 use net_sql_wire::{Call, ErrorKind, Extent, Notice, Reply, Scan, Step, StepResult};
 
 use crate::error::{explain, fail, unexpected_reply, wrap};
+use crate::newest::Newest;
+use crate::settings::UTC;
 use crate::source::{Batches, Plan, Source};
 use crate::statement::Statement;
 use crate::tables::NodeTable;
@@ -37,7 +39,8 @@ impl TableFunctionImpl for LogFunction {
         if let [pattern] = arguments.exprs()
             && let Some(pattern) = pattern.as_literal().and_then(|it| it.try_as_str()?)
         {
-            return Ok(Arc::new(NodeTable::logs(pattern)));
+            let zone = &arguments.session().config_options().execution.time_zone;
+            return Ok(Arc::new(NodeTable::logs(pattern, zone.as_deref().unwrap_or(UTC))));
         }
         let text = "log() takes one text in quotes, such as log('sensors/*'). For a parameter, write \
                     log('*') WHERE log = $1";
@@ -67,7 +70,7 @@ impl LogRead {
         notices.into_iter().try_for_each(|notice| statement.note(notice))?;
         let wanted = scan.conditions.numbers("seq");
         for extent in &mut extents {
-            *extent = lock(&statement.extents)
+            *extent = lock(&statement.snapshot.extents)
                 .entry(extent.log.clone())
                 .or_insert(extent.clone())
                 .clone();
@@ -115,6 +118,7 @@ impl LogRead {
         Ok(None)
     }
 
+    /// The results of all steps over some events.
     fn batches(self: Arc<Self>, step: Step, [events, bytes]: [Count; 2]) -> Batches {
         let sent = step.fragment.plan.len();
         let results = try_unfold((self, step), async |(read, mut step)| {
@@ -141,6 +145,9 @@ impl fmt::Display for LogRead {
                 range => write!(f, ", {column} {range:?}")?,
             }
         }
+        if Newest::of(&self.remote).is_some() {
+            f.write_str(", from the end")?;
+        }
         let remote = displayable(&*self.remote).indent(false).to_string();
         let mut operators = remote.lines().rev().skip(1);
         operators.try_for_each(|operator| write!(f, "; at the replica: {}", operator.trim()))
@@ -154,11 +161,22 @@ impl Source for LogRead {
         let fragment = fragment::encode(&self.remote, &self.scan.columns)?;
         // Some aggregates, such as ROLLUP, have a row even if no step runs.
         let of_no_events = self.remote.execute(0, Arc::default())?;
+        let newest = Newest::of(&self.remote);
         let logs = iter(self.extents.clone()).map(move |extent| {
             let times = self.scan.conditions.numbers("time");
-            let fragment = fragment.clone();
-            self.clone()
-                .batches(Step { extent, times, max_events: STEP_EVENTS, fragment }, counts.clone())
+            let all = extent.events.clone();
+            let step = Step { extent, times, max_events: STEP_EVENTS, fragment: fragment.clone() };
+            let this = self.clone();
+            let counts = counts.clone();
+            let read = move |events| {
+                let mut step = step.clone();
+                step.extent.events = events;
+                this.clone().batches(step, counts.clone())
+            };
+            match newest {
+                Some(newest) => newest.read(all, read),
+                None => read(all),
+            }
         });
         // One call stays free for the answer.
         Ok(logs.flatten_unordered(MAX_ENGINE_CALLS - 1).chain(of_no_events).boxed())

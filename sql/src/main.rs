@@ -6,29 +6,24 @@
 //! proves that time limits and cancellation work.
 
 mod answer;
-mod arguments;
 mod catalog;
 mod conditions;
 mod dialect;
 mod error;
-mod exact;
 mod fragment;
 mod functions;
-mod gaps;
-mod json;
+mod guards;
 mod link;
 mod logs;
+mod newest;
 mod numeric;
-mod pattern;
 mod postgres;
 mod session;
 mod settings;
-mod sorts;
 mod source;
-mod spelling;
 mod statement;
-mod subqueries;
 mod tables;
+mod translate;
 
 use std::io;
 use std::os::fd::AsFd;
@@ -48,7 +43,7 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_none_or(|argument| argument != PROTOCOL) {
         eprintln!(
             "net-sql {} is the SQL engine of aspen. Install it beside a node of the same \
-             version, and ask with `aspen sql` or `aspen sql`",
+             version, and ask with `aspen sql`",
             env!("CARGO_PKG_VERSION")
         );
         return ExitCode::from(2);

@@ -5,25 +5,20 @@
 
 mod arrays;
 mod commands;
+mod copy;
+mod cursors;
 mod extended;
+mod prepared;
 mod types;
-mod uses;
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::ParamValues;
-use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::error::DataFusionError;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast;
-use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::{DfSessionService, Parser, pgwire};
-use futures_util::stream::{iter, once};
-use futures_util::{Sink, SinkExt, StreamExt, TryStreamExt};
+use futures_util::{Sink, SinkExt};
 use net_sql_wire::Notice;
 use pgwire::api::auth::{self, DefaultServerParameterProvider, StartupHandler};
 use pgwire::api::portal::Format;
@@ -31,21 +26,23 @@ use pgwire::api::query::{
     ExtendedQueryHandler, SimpleQueryHandler, send_execution_response, send_query_response,
     send_ready_for_query,
 };
-use pgwire::api::results::{QueryResponse, Response};
-use pgwire::api::stmt::QueryParser;
+use pgwire::api::results::Response;
 use pgwire::api::store::PortalStore;
-use pgwire::api::{ClientInfo, ClientPortalStore, PgWireServerHandlers, Type};
+use pgwire::api::{ClientInfo, ClientPortalStore, PgWireServerHandlers};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
-use pgwire::messages::startup::SecretKey;
+use pgwire::messages::startup::{ParameterStatus, SecretKey};
 use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage};
 use tokio::net::UnixStream;
 
+use self::cursors::Cursors;
+use self::prepared::{Delivery, Prepared};
 use crate::error::explain;
-use crate::session::{Analysed, Session};
-use crate::settings::SERVER_VERSION;
-use crate::{arguments, lock};
+use crate::lock;
+use crate::session::Session;
+use crate::settings::{SERVER_VERSION, Settings};
+use crate::statement::Snapshot;
 
 pub(crate) async fn serve(
     session: Session,
@@ -53,7 +50,7 @@ pub(crate) async fn serve(
     key: (i32, i32),
 ) -> std::io::Result<()> {
     let types = DfSessionService::new(Arc::new(SessionContext::new())).query_parser();
-    let connection = Connection { session: Arc::new(session), types, key, notices: Arc::default() };
+    let connection = Connection { session: Arc::new(session), types, key, state: Arc::default() };
     pgwire::tokio::process_socket_unix(client, connection).await
 }
 
@@ -63,31 +60,20 @@ struct Connection {
     /// Finds PostgreSQL's types for parameters.
     types: Arc<Parser>,
     key: (i32, i32),
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
     /// Those of finished statements, until they are sent.
-    notices: Arc<Mutex<Vec<Notice>>>,
-}
-
-/// A parsed statement. Commands of the connection, such as `SET`, have no plan.
-#[derive(Clone, Debug)]
-struct Prepared {
-    parsed: ast::Statement,
-    plan: Option<LogicalPlan>,
-    reuse: Reuse,
-    parameters: Vec<Type>,
-    /// The columns of the plan, as the client is told.
-    columns: SchemaRef,
-    /// The plan could not be analysed without values, so `columns` has the planner's first types.
-    are_types_guessed: bool,
-}
-
-/// How much of a plan serves all its executions.
-#[derive(Clone, Debug)]
-enum Reuse {
-    /// It has no parameters.
-    Analysis(Analysed),
-    Plan,
-    /// It depends on the digits of a numeric parameter, or may depend on the time.
-    Nothing,
+    notices: Vec<Notice>,
+    /// The settings after the login, to which `RESET ALL` returns.
+    first_settings: Settings,
+    /// The time zone that the client was last told.
+    reported_zone: String,
+    /// That of the current transaction, if it repeats its reads.
+    snapshot: Option<Arc<Snapshot>>,
+    cursors: Cursors,
 }
 
 fn to_client(severity: &str, error: DataFusionError) -> PgWireError {
@@ -105,107 +91,10 @@ fn failed(error: DataFusionError) -> PgWireError {
 }
 
 impl Connection {
-    async fn prepare(
-        &self,
-        parsed: ast::Statement,
-        declared: &[Option<Type>],
-    ) -> PgWireResult<Prepared> {
-        if commands::is_command(&parsed) {
-            let columns = Schema::empty().into();
-            return Ok(Prepared {
-                parsed,
-                plan: None,
-                reuse: Reuse::Nothing,
-                parameters: Vec::new(),
-                are_types_guessed: false,
-                columns,
-            });
-        }
-        types::check(declared).map_err(failed)?;
-        let declared = types::complete(&parsed, declared);
-        let plan = self
-            .session
-            .plan(types::declare(parsed.clone(), &declared, &[]))
-            .await
-            .map_err(failed)?;
-        uses::check(&plan).map_err(failed)?;
-        let mut parameters = self
-            .types
-            .get_parameter_types(&(String::new(), Some((parsed.clone(), plan.clone()))))?;
-        for (of, declared) in parameters.iter_mut().zip(&declared) {
-            *of = declared.as_ref().unwrap_or(of).clone();
-        }
-        parameters.iter_mut().filter(|of| **of == Type::UNKNOWN).for_each(|of| *of = Type::TEXT);
-        let analysed = self.session.analyse(plan.clone()).await;
-        let are_types_guessed = analysed.is_err();
-        let columns = analysed.as_ref().map_or(plan.schema(), Analysed::columns);
-        let columns = types::described(columns);
-        let reuse =
-            if parameters.contains(&Type::NUMERIC) || !arguments::computed(&parsed).is_empty() {
-                Reuse::Nothing
-            } else if parameters.is_empty() {
-                Reuse::Analysis(analysed.map_err(failed)?)
-            } else {
-                Reuse::Plan
-            };
-        Ok(Prepared { parsed, plan: Some(plan), reuse, parameters, columns, are_types_guessed })
-    }
-
-    /// The plan with these values for its parameters. `None` for a command.
-    async fn bind(
-        &self,
-        prepared: &Prepared,
-        values: Vec<ScalarAndMetadata>,
-    ) -> Result<Option<Analysed>, DataFusionError> {
-        self.session.begin().await;
-        let plan = match (&prepared.plan, &prepared.reuse) {
-            (None, _) => return Ok(None),
-            (_, Reuse::Analysis(plan)) => return Ok(Some(plan.clone())),
-            (Some(plan), Reuse::Plan) => plan.clone(),
-            (_, Reuse::Nothing) => {
-                let declared: Vec<_> = prepared.parameters.iter().cloned().map(Some).collect();
-                self.session
-                    .plan(types::declare(prepared.parsed.clone(), &declared, &values))
-                    .await?
-            }
-        };
-        let bound = plan.replace_params_with_values(&ParamValues::List(values))?;
-        self.session.analyse(bound).await.map(Some)
-    }
-
-    async fn execute(
-        &self,
-        prepared: &Prepared,
-        values: Vec<ScalarAndMetadata>,
-        format: &Format,
-    ) -> PgWireResult<Response> {
-        let fields = Arc::new(self.get_result_schema(prepared, Some(format))?);
-        let Some(plan) = self.bind(prepared, values).await.map_err(failed)? else {
-            return commands::run(&prepared.parsed, &mut lock(&self.session.settings), fields);
-        };
-        if prepared.are_types_guessed {
-            let actual =
-                arrow_schema_to_pg_fields(&types::described(plan.columns()), format, None)?;
-            if actual.iter().zip(fields.iter()).any(|(it, told)| it.datatype() != told.datatype()) {
-                return types::misfit().map_err(failed);
-            }
-        }
-        let options = lock(&self.session.settings).options;
-        let notices = self.notices.clone();
-        let (statement, batches) = self.session.run(plan, options).await.map_err(failed)?;
-        let columns = fields.clone();
-        let schema = prepared.columns.clone();
-        let rows = batches.map(move |batch| {
-            types::rows(&batch.map_err(failed)?, &schema, columns.clone()).map(iter).map_err(failed)
-        });
-        let end = once(async move { lock(&notices).extend(statement.notices()) })
-            .filter_map(async |()| None);
-        Ok(Response::Query(QueryResponse::new(fields, rows.try_flatten().chain(end))))
-    }
-
     async fn respond<C>(
         &self,
         client: &mut C,
+        prepared: &Prepared,
         response: Response,
         describes: bool,
     ) -> PgWireResult<()>
@@ -217,7 +106,10 @@ impl Connection {
     {
         let (tag, status) = match response {
             Response::Query(rows) => {
-                send_query_response(client, rows, describes).await?;
+                match &prepared.delivery {
+                    Delivery::Copy(format) => format.send(client, rows).await?,
+                    _ => send_query_response(client, rows, describes).await?,
+                }
                 return Ok(self.send_notices(client).await?);
             }
             Response::TransactionStart(tag) => (tag, TransactionStatus::Transaction),
@@ -229,11 +121,18 @@ impl Connection {
             _ => return Ok(()),
         };
         client.set_transaction_status(status);
+        let zone = lock(&self.session.settings).get("timezone").map_err(failed)?;
+        let reported = std::mem::replace(&mut lock(&self.state).reported_zone, zone.clone());
+        if reported != zone {
+            client
+                .feed(Backend::ParameterStatus(ParameterStatus::new("TimeZone".into(), zone)))
+                .await?;
+        }
         send_execution_response(client, tag).await
     }
 
     async fn send_notices<C: Sink<Backend> + Unpin>(&self, client: &mut C) -> Result<(), C::Error> {
-        let notices = std::mem::take(&mut *lock(&self.notices));
+        let notices = std::mem::take(&mut lock(&self.state).notices);
         for notice in notices {
             let text = match notice {
                 Notice::Missing(what) => format!("the answer lacks {what}"),
@@ -274,23 +173,29 @@ impl StartupHandler for Connection {
     {
         let PgWireFrontendMessage::Startup(startup) = message else { return Ok(()) };
         auth::protocol_negotiation(client, &startup).await?;
+        let mut settings = Settings::default();
         for (name, value) in &startup.parameters {
-            let mut settings = lock(&self.session.settings);
-            let applied = match &**name {
+            let applied = match &*name.to_ascii_lowercase() {
                 "options" => settings.set_all(value),
                 "statement_timeout" | "application_name" | "allow_partial" => {
                     settings.set(name, value)
                 }
                 // Drivers send their time zone and formats unasked. The reply tells them which ones hold.
+                "timezone" => settings.set(name, value).or(Ok(())),
                 _ => Ok(()),
             };
             applied.map_err(|error| to_client("FATAL", error))?;
         }
+        let zone = settings.get("timezone").map_err(failed)?;
+        *lock(&self.session.settings) = settings.clone();
+        *lock(&self.state) =
+            State { first_settings: settings, reported_zone: zone.clone(), ..State::default() };
         client.set_pid_and_secret_key(self.key.0, SecretKey::I32(self.key.1));
         let mut parameters = DefaultServerParameterProvider::default();
         parameters.server_version = SERVER_VERSION.to_owned();
         parameters.default_transaction_read_only = true;
         parameters.is_superuser = false;
+        parameters.time_zone = zone;
         auth::finish_authentication(client, &parameters).await
     }
 }
@@ -323,7 +228,7 @@ impl SimpleQueryHandler for Connection {
         for parsed in statements {
             let prepared = self.prepare(parsed, &[]).await?;
             let response = self.execute(&prepared, Vec::new(), &Format::UnifiedText).await?;
-            self.respond(client, response, true).await?;
+            self.respond(client, &prepared, response, true).await?;
         }
         Ok(Vec::new())
     }

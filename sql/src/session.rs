@@ -21,18 +21,21 @@ use futures_util::stream::try_unfold;
 use futures_util::{StreamExt, TryStreamExt};
 use net_sql_wire::limits::MAX_OPERATOR_BYTES;
 use net_sql_wire::{ErrorKind, TableSchema};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::error::{fail, refuse};
 use crate::fragment::SplitAtLogs;
+use crate::guards::filters::CastLast;
+use crate::guards::sorts::{self, KeepSorts};
+use crate::guards::subqueries;
 use crate::link::Link;
 use crate::logs::LogFunction;
-use crate::settings::{Options, Settings};
-use crate::sorts::KeepSorts;
+use crate::settings::{Options, Settings, UTC};
 use crate::source::Batches;
-use crate::statement::Statement;
-use crate::tables::{NodeTable, UTC};
-use crate::{arguments, dialect, exact, functions, gaps, json, sorts, subqueries};
+use crate::statement::{Snapshot, Statement};
+use crate::tables::NodeTable;
+use crate::translate::{Joins, Operators};
+use crate::{dialect, functions, guards, lock};
 
 pub(crate) const DATABASE: &str = "aspen";
 const LOG: &str = "log";
@@ -47,12 +50,13 @@ pub(crate) fn base_context() -> Result<SessionContext> {
     options.execution.time_zone = Some(UTC.to_owned());
     options.explain.physical_plan_only = true;
     options.sql_parser.map_string_types_to_utf8view = false;
-    options.sql_parser.parse_float_as_decimal = true;
     options.sql_parser.enable_subquery_sort_elimination = false;
     // Its two plans disagree on whether `x IS TRUE` may be NULL.
     options.execution.skip_physical_aggregate_schema_check = true;
     // It takes `lower(k) AS k` for the column `k`.
     options.optimizer.enable_topk_aggregation = false;
+    // It loses the table of `a.value->>'n'` in the condition of a join.
+    options.optimizer.enable_leaf_expression_pushdown = false;
     let runtime = RuntimeEnvBuilder::new()
         .with_memory_limit(MAX_OPERATOR_BYTES, 1.0)
         .with_disk_manager_builder(
@@ -61,9 +65,12 @@ pub(crate) fn base_context() -> Result<SessionContext> {
         .build_arc()?;
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
     let mut context = SessionContext::new_with_config_rt(config, runtime);
+    // It comes first, because the library has operators with the same signs.
+    context.register_expr_planner(Arc::new(Operators))?;
+    context.register_relation_planner(Arc::new(Joins))?;
     datafusion_functions_json::register_all(&mut context)?;
-    json::register(&context);
-    exact::register(&context)?;
+    functions::register(&context);
+    guards::register(&context);
     Ok(context)
 }
 
@@ -83,6 +90,7 @@ pub(crate) struct Session {
     /// A `SessionContext` would copy all functions several times for each query.
     state: Mutex<SessionState>,
     task: Arc<TaskContext>,
+    tables: Vec<TableSchema>,
 }
 
 impl Session {
@@ -90,26 +98,37 @@ impl Session {
         let context = base_context()?;
         let settings = Arc::default();
         let task = context.task_ctx();
-        for table in tables {
-            context.register_table(table.name.clone(), Arc::new(NodeTable::new(table)))?;
-        }
-        context.register_udf(gaps::AtTimeZone::new().into());
         context.register_udtf(LOG, Arc::new(LogFunction));
-        functions::register(&context, Arc::clone(&settings));
+        functions::server::register(&context, Arc::clone(&settings));
         let state = context.state();
         let mut rules = state.physical_optimizers().to_vec();
-        rules.insert(0, Arc::new(SplitAtLogs(task.clone())));
-        rules.insert(1, Arc::new(KeepSorts));
-        let mut analyzer = state.analyzer().clone();
-        analyzer.rules = exact::around(&analyzer.rules);
-        let mut optimizer = state.optimizer().clone();
-        // Below `DISTINCT`, it drops repeated rows even if each would get a random value of its own.
-        optimizer.rules.retain(|rule| rule.name() != "eliminate_join");
-        let mut builder = SessionStateBuilder::new_from_existing(state);
-        *builder.optimizer() = Some(optimizer);
-        *builder.analyzer() = Some(analyzer);
-        let state = builder.with_physical_optimizer_rules(rules).build();
-        Ok(Self { link: link.clone(), settings, state: state.into(), task })
+        rules.insert(0, Arc::new(CastLast));
+        rules.insert(1, Arc::new(SplitAtLogs(task.clone())));
+        rules.insert(2, Arc::new(KeepSorts));
+        let state = SessionStateBuilder::new_from_existing(state)
+            .with_physical_optimizer_rules(rules)
+            .build();
+        register_tables(&state, &tables, UTC)?;
+        Ok(Self { link: link.clone(), settings, state: state.into(), task, tables })
+    }
+
+    /// The state, in the time zone of the settings. DataFusion takes the zone of a time from its type, so the
+    /// tables change with it.
+    async fn zoned_state(&self) -> Result<MutexGuard<'_, SessionState>> {
+        let mut state = self.state.lock().await;
+        let zone = lock(&self.settings).zone().to_owned();
+        if state.config_options().execution.time_zone.as_ref() != Some(&zone) {
+            register_tables(&state, &self.tables, &zone)?;
+            state.config_mut().options_mut().execution.time_zone = Some(zone);
+            let functions = state.scalar_functions().values();
+            let changed: Vec<_> = functions
+                .filter_map(|it| it.inner().with_updated_config(state.config_options()))
+                .collect();
+            for function in changed {
+                state.register_udf(function.into())?;
+            }
+        }
+        Ok(state)
     }
 
     pub(crate) async fn parse(&self, sql: &str) -> Result<Vec<ast::Statement>> {
@@ -128,11 +147,12 @@ impl Session {
     }
 
     /// Sets the time of `now()`. It comes before planning, which computes the arguments in `FROM`.
-    pub(crate) async fn begin(&self) {
-        self.state.lock().await.mark_start_execution();
+    pub(crate) async fn begin(&self) -> Result<()> {
+        self.zoned_state().await?.mark_start_execution();
+        Ok(())
     }
 
-    pub(crate) async fn plan(&self, mut statement: ast::Statement) -> Result<LogicalPlan> {
+    pub(crate) async fn plan(&self, statement: ast::Statement) -> Result<LogicalPlan> {
         let refuse = || {
             fail(
                 ErrorKind::ReadOnly,
@@ -142,10 +162,7 @@ impl Session {
         if !only_reads(&statement) {
             return refuse();
         }
-        let state = self.state.lock().await;
-        arguments::add_zones(&mut statement, &state);
-        arguments::check(&statement, &state)?;
-        let random_calls = exact::volatile::count_calls(&statement);
+        let state = self.zoned_state().await?;
         let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
         let reads = SQLOptions::new()
             .with_allow_ddl(false)
@@ -154,8 +171,7 @@ impl Session {
         match reads.verify_plan(&plan) {
             Ok(()) => subqueries::check(&plan)
                 .and_then(|()| sorts::check(&plan))
-                .and_then(|()| exact::volatile::compute_once(plan, random_calls))
-                .and_then(|plan| for_clients(exact::type_parameters(plan)?, &state)),
+                .and_then(|()| for_clients(plan, &state)),
             Err(_) => refuse(),
         }
     }
@@ -186,9 +202,10 @@ impl Session {
         &self,
         Analysed(plan): Analysed,
         options: Options,
+        snapshot: Arc<Snapshot>,
     ) -> Result<(Arc<Statement>, Batches)> {
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
-        let statement = Statement::new(&self.link, options, is_explained);
+        let statement = Statement::new(&self.link, snapshot, options, is_explained);
         let mut state = self.state.lock().await;
         state.config_mut().set_extension(Arc::new(Arc::downgrade(&statement)));
         let optimise = async {
@@ -208,6 +225,15 @@ impl Session {
     }
 }
 
+fn register_tables(state: &SessionState, tables: &[TableSchema], zone: &str) -> Result<()> {
+    let schema = state.schema_for_ref(LOG)?;
+    for table in tables {
+        schema.deregister_table(&table.name)?;
+        schema.register_table(table.name.clone(), Arc::new(NodeTable::new(table.clone(), zone)))?;
+    }
+    Ok(())
+}
+
 fn only_reads(statement: &ast::Statement) -> bool {
     use ast::Statement::{Explain, ExplainTable, Query, ShowColumns, ShowFunctions};
     match statement {
@@ -219,7 +245,7 @@ fn only_reads(statement: &ast::Statement) -> bool {
     }
 }
 
-/// Refuses rows as results, and turns those of `->` into text. They are unions, which no client reads.
+/// Refuses rows as results, and turns those of `json_get` into text. They are unions, which no client reads.
 fn for_clients(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     // A client could not tell NULL from '' in it.
     let is_row = |of: &DataType| matches!(of, DataType::Struct(_));

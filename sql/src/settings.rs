@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use datafusion::arrow::array::timezone::Tz;
 use datafusion::error::Result;
 use net_sql_wire::ErrorKind;
 use net_sql_wire::limits::{DEFAULT_QUERY_TIME, MAX_QUERY_TIME};
@@ -10,6 +11,9 @@ use crate::error::fail;
 
 /// The version of PostgreSQL that drivers should expect.
 pub(crate) const SERVER_VERSION: &str = "16.0";
+
+/// The default time zone, as Arrow spells it.
+pub(crate) const UTC: &str = "+00:00";
 
 /// Settings that cannot change: the value, and then other values with the same effect.
 const FIXED: &[(&str, &[&str])] = &[
@@ -22,13 +26,11 @@ const FIXED: &[(&str, &[&str])] = &[
     ("integer_datetimes", &["on"]),
     ("intervalstyle", &["postgres"]),
     ("max_identifier_length", &["63"]),
-    ("search_path", &["public", "$user, public"]),
+    ("search_path", &["public", "$user, public", "pg_catalog"]),
     ("server_encoding", &["UTF8"]),
     ("server_version", &[SERVER_VERSION]),
     ("server_version_num", &["160000"]),
     ("standard_conforming_strings", &["on"]),
-    ("timezone", &["UTC", "Etc/UTC", "GMT", "+00:00"]),
-    ("transaction_isolation", &["read committed"]),
     ("transaction_read_only", &["on", "true"]),
 ];
 
@@ -52,13 +54,24 @@ impl Default for Options {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Settings {
     pub(crate) options: Options,
+    /// Whether transactions are `REPEATABLE READ` unless they name a level.
+    pub(crate) repeats_reads: bool,
+    /// The same for the current transaction, if it has begun.
+    pub(crate) transaction_repeats_reads: Option<bool>,
+    /// `None` is UTC.
+    zone: Option<String>,
     application: String,
 }
 
 impl Settings {
+    /// The time zone, as Arrow spells it.
+    pub(crate) fn zone(&self) -> &str {
+        self.zone.as_deref().unwrap_or(UTC)
+    }
+
     fn flag(&mut self, name: &str) -> Option<&mut bool> {
         match name {
             "allow_partial" => Some(&mut self.options.allows_partial),
@@ -75,7 +88,11 @@ impl Settings {
             (_, "statement_timeout") => format!("{}ms", self.options.timeout.as_millis()),
             (_, "application_name") => self.application.clone(),
             (_, "transaction isolation level") => self.get("transaction_isolation")?,
-            (_, "time zone") => self.get("timezone")?,
+            (_, "transaction_isolation") => {
+                isolation(self.transaction_repeats_reads.unwrap_or(self.repeats_reads))
+            }
+            (_, "default_transaction_isolation") => isolation(self.repeats_reads),
+            (_, "time zone" | "timezone") => self.zone.as_deref().unwrap_or("UTC").to_owned(),
             _ => fixed(&name)?[0].to_owned(),
         })
     }
@@ -96,6 +113,15 @@ impl Settings {
                 _ => return refuse("a time such as '500ms', '30s' or '5min', and at most '1h'"),
             },
             (_, "application_name") => value.clone_into(&mut self.application),
+            (_, "timezone") if is(&["UTC", "Etc/UTC", "GMT", "local", UTC]) => self.zone = None,
+            (_, "timezone") if value.parse::<Tz>().is_ok() => self.zone = Some(value.to_owned()),
+            (_, "timezone") => return refuse("a place such as 'Europe/Berlin', or 'UTC'"),
+            (_, "default_transaction_isolation") => {
+                self.repeats_reads = is(&["repeatable read", "serializable"]);
+                if !self.repeats_reads && !is(&["read committed", "read uncommitted"]) {
+                    return refuse("'read committed' or 'repeatable read'");
+                }
+            }
             _ if is(fixed(&name)?) => {}
             _ => return refuse(fixed(&name)?[0]),
         }
@@ -112,8 +138,12 @@ impl Settings {
     }
 }
 
+fn isolation(repeats_reads: bool) -> String {
+    if repeats_reads { "repeatable read" } else { "read committed" }.to_owned()
+}
+
 fn fixed(name: &str) -> Result<&'static [&'static str]> {
-    let known = "statement_timeout, allow_partial, enable_pushdown and enable_indexscan";
+    let known = "statement_timeout, timezone, allow_partial, enable_pushdown and enable_indexscan";
     match FIXED.iter().find(|(fixed, _)| *fixed == name) {
         Some((_, values)) => Ok(values),
         None => fail(ErrorKind::Unsupported, format!("no setting {name:?}. You can set {known}")),

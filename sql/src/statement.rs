@@ -16,29 +16,47 @@ use crate::link::{Handle, Link};
 use crate::settings::Options;
 use crate::{conditions, lock};
 
+/// The state of the data for one statement, or for a transaction that repeats its reads. The first read of the
+/// store or of a log fixes its part.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    /// The node keeps one revision under this number.
+    pub(crate) handle: Handle,
+    /// By the names of logs, so that two reads of one log see the same events.
+    pub(crate) extents: Mutex<HashMap<String, Extent>>,
+}
+
+impl Snapshot {
+    pub(crate) fn new(link: &Arc<Link>) -> Arc<Self> {
+        Arc::new(Self { handle: link.handle(), extents: Mutex::default() })
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) link: Arc<Link>,
-    pub(crate) handle: Handle,
+    pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) options: Options,
     pub(crate) is_explained: bool,
-    /// By the names of logs, so that two reads of one log see the same events.
-    pub(crate) extents: Mutex<HashMap<String, Extent>>,
     notices: Mutex<Vec<Notice>>,
-    deadline: Instant,
+    deadline: Mutex<Instant>,
     cancels: watch::Receiver<()>,
 }
 
 impl Statement {
-    pub(crate) fn new(link: &Arc<Link>, options: Options, is_explained: bool) -> Arc<Self> {
+    pub(crate) fn new(
+        link: &Arc<Link>,
+        snapshot: Arc<Snapshot>,
+        options: Options,
+        is_explained: bool,
+    ) -> Arc<Self> {
         Arc::new(Self {
             link: link.clone(),
-            handle: link.handle(),
+            snapshot,
             options,
             is_explained,
-            extents: Mutex::default(),
             notices: Mutex::default(),
-            deadline: Instant::now() + options.timeout,
+            deadline: Mutex::new(Instant::now() + options.timeout),
             cancels: link.cancels.subscribe(),
         })
     }
@@ -70,17 +88,23 @@ impl Statement {
         Ok(())
     }
 
-    pub(crate) fn notices(&self) -> Vec<Notice> {
-        lock(&self.notices).clone()
+    pub(crate) fn take_notices(&self) -> Vec<Notice> {
+        std::mem::take(&mut *lock(&self.notices))
+    }
+
+    /// Gives the statement its whole time again. Each `FETCH` of a cursor has a limit of its own.
+    pub(crate) fn restart_timer(&self) {
+        *lock(&self.deadline) = Instant::now() + self.options.timeout;
     }
 
     /// Does work until the time is over, or the user cancels.
     pub(crate) async fn guard<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut cancels = self.cancels.clone();
+        let deadline = *lock(&self.deadline);
         tokio::select! {
             biased;
             _ = cancels.changed() => fail(ErrorKind::Interrupted, "the query was cancelled"),
-            () = sleep_until(self.deadline) => Err(wrap(QueryError::timeout(self.options.timeout))),
+            () = sleep_until(deadline) => Err(wrap(QueryError::timeout(self.options.timeout))),
             result = work => result,
         }
     }

@@ -23,8 +23,6 @@ use crate::logs::LogRead;
 use crate::source::{Batches, Plan, Source, SourceExec};
 use crate::statement::Statement;
 
-pub(crate) const UTC: &str = "+00:00";
-
 #[derive(Debug)]
 pub(crate) struct NodeTable {
     /// The table's name, or a pattern for the names of logs.
@@ -34,7 +32,7 @@ pub(crate) struct NodeTable {
 }
 
 impl NodeTable {
-    pub(crate) fn new(TableSchema { name, columns }: TableSchema) -> Self {
+    pub(crate) fn new(TableSchema { name, columns }: TableSchema, zone: &str) -> Self {
         let fields = columns.into_iter().map(|(name, of)| {
             let of = match of {
                 ColumnType::Flag => DataType::Boolean,
@@ -42,15 +40,18 @@ impl NodeTable {
                 ColumnType::Text => DataType::Utf8,
                 ColumnType::Binary => DataType::Binary,
                 // DataFusion would cut a time beside it to a coarser unit.
-                ColumnType::Time => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
+                ColumnType::Time => DataType::Timestamp(TimeUnit::Microsecond, Some(zone.into())),
             };
             Field::new(name, of, true)
         });
         Self { name, is_log: false, schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())) }
     }
 
-    pub(crate) fn logs(pattern: &str) -> Self {
-        Self { is_log: true, ..Self::new(TableSchema::new(pattern, net_sql_wire::EVENT_COLUMNS)) }
+    pub(crate) fn logs(pattern: &str, zone: &str) -> Self {
+        Self {
+            is_log: true,
+            ..Self::new(TableSchema::new(pattern, net_sql_wire::EVENT_COLUMNS), zone)
+        }
     }
 }
 
@@ -80,7 +81,7 @@ impl TableProvider for NodeTable {
     ) -> Result<Plan> {
         let statement = Statement::of(session)?;
         let scan = Scan {
-            statement: statement.handle.id,
+            statement: statement.snapshot.handle.id,
             table: self.name.clone(),
             columns: columns.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect()),
             conditions: statement.conditions(filters),
@@ -170,10 +171,11 @@ fn batch(page: &Page, schema: SchemaRef) -> Result<RecordBatch> {
             DataType::Int64 => Arc::new(collect!(Int64Array, Integer)),
             DataType::Utf8 => Arc::new(collect!(StringArray, Text)),
             DataType::Binary => Arc::new(collect!(BinaryArray, Binary)),
-            _ => {
+            of => {
+                let zone = if let DataType::Timestamp(_, zone) = of { zone.clone() } else { None };
                 let times = collect!(Int64Array, Integer)
                     .unary::<_, TimestampMicrosecondType>(|ms| ms.saturating_mul(1_000));
-                Arc::new(times.with_timezone(UTC))
+                Arc::new(times.with_timezone_opt(zone))
             }
         }
     });

@@ -58,6 +58,8 @@ def events():
         print(f"an average over 10,000,000 events on {nodes} nodes: {taken:.2f} s")
         print(f"  all traffic meanwhile: {(loopback_bytes() - before) // 5} bytes")
         print(f"  plans and results: {cluster.count_of('bytes_moved', query)} bytes")
+        newest = "SELECT * FROM log('sensors/0') ORDER BY seq DESC LIMIT 10"
+        print(f"  rows read for the ten newest events of a log: {cluster.count_of('rows_read', newest)}")
         report("sql-events", "s", taken)
 
 

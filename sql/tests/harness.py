@@ -130,7 +130,7 @@ def postgres():
             shutil.chown(folder, user)
 
         def run(*words):
-            subprocess.run(words, user=user, cwd=folder, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            subprocess.run(words, user=user, cwd=folder, env=os.environ | {"HOME": folder}, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
         run(f"{programs}/initdb", "-D", folder, "-U", "ann", "--locale=C", "--encoding=UTF8", "--no-sync")
         run("openssl", "req", "-x509", "-nodes", "-subj", "/CN=localhost", "-keyout", "server.key", "-out", "server.crt")

@@ -39,28 +39,12 @@ class Clients(Case):
                     self.assertEqual(own.execute(query, binary=True).fetchall(), expected)
                     self.assertEqual(self.it.sql(query), expected)
 
-    def test_differences_of_datafusion_are_translated_or_refused(self):
+    def test_results_have_the_names_and_types_of_postgresql(self):
         instant = datetime.datetime.fromisoformat("2026-01-01T20:00:00+02:00")
-        translated = [
-            ("SELECT %s AT TIME ZONE 'Asia/Tokyo' AS a, %s AT TIME ZONE 'Asia/Tokyo' AS b", [instant, instant.replace(tzinfo=None)]),
-            ("SELECT timestamptz '2026-07-01 20:00:00+00' AT TIME ZONE 'Europe/Berlin' AS a", None),
-            ("SELECT %s AS a, %s AS b, %s AS c", [instant, instant.date(), b"\0\xff"]),
-            (r"SELECT count(*), '\xff00'::bytea AS a WHERE 1>-1", None),
-            ("SELECT count(*) FROM (VALUES (1), (2)) a(x) WHERE x NOT IN (SELECT y FROM (VALUES (1), (NULL)) b(y))", None),
-        ]
-        refused = [
-            "'abc' SIMILAR TO 'b'", "-2^2", "1 EXCEPT ALL SELECT 1", "* FROM kv TABLESAMPLE bernoulli(1)", "to_char(now(), 'YYYY')",
-            "sum(interval '1 hour')", "extract(hour FROM sum(now() - time)) FROM kv_history",
-            "max(interval '1 hour')", "1 FROM kv a WHERE EXISTS (SELECT max(version) FROM kv b WHERE b.key = a.value)", "+".join("1" * 300),
-            "1 WHERE 3 NOT IN (SELECT lease_id FROM kv)", "1 FROM kv WHERE key = 'a' OR version NOT IN (SELECT lease_id FROM kv)",
-        ]
+        query = "SELECT count(*), %s AS a, %s AS b, %s AS c, lower('A'), json_build_object('n', 1)"
         with postgres() as peer, self.it.connect() as own:
             own.row_factory = peer.row_factory = psycopg.rows.dict_row
-            for query in translated:
-                with self.subTest(query):
-                    self.assertEqual(own.execute(*query).fetchall(), peer.execute(*query).fetchall())
-            for rest in refused:
-                self.assertRaises(psycopg.NotSupportedError, own.execute, f"SELECT {rest}")
+            self.assertEqual(*(it.execute(query, [instant, instant.date(), b"\0\xff"]).fetchall() for it in (own, peer)))
 
     def test_every_declared_table_can_be_read(self):
         names = {name for (name,) in self.it.sql("SHOW TABLES")}
@@ -85,7 +69,7 @@ class Clients(Case):
             since = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=1)
             self.assertGreater(own.execute("SELECT time FROM kv_history WHERE time > %s", [since]).fetchone()[0], since)
             self.assertEqual(own.execute("SELECT count(*) FROM kv WHERE key = ANY(%s)", [["app/01", "x"]]).fetchone(), (1,))
-            self.assertEqual(own.execute("SELECT value->'owner' FROM kv LIMIT %s", [1]).fetchall(), [('"team0"',)])
+            self.assertEqual(own.execute("SELECT value->'owner' FROM kv LIMIT %s", [1]).fetchall(), [("team0",)])
             endless = own.cursor().stream("SELECT * FROM generate_series(1, 1000000000000)")
             self.assertEqual(next(endless), (1,))
             endless.close()

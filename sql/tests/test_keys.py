@@ -153,6 +153,8 @@ class Keys(Case):
                 f"SELECT log, {totals} FROM {rows} GROUP BY ROLLUP (log) ORDER BY 1",
                 f"SELECT DISTINCT {group} FROM {rows} ORDER BY 1 LIMIT 2",
                 f"SELECT {c}, log, seq FROM {rows} ORDER BY 1 DESC, 2, 3 LIMIT 7 OFFSET 2",
+                f"SELECT seq, log FROM {rows} ORDER BY {pick(['', 'time DESC,', 'log,'])} seq {pick(['DESC', 'DESC', 'ASC'])}, log LIMIT 5",
+                f"SELECT log, max(seq), max(time) FROM {rows} GROUP BY log ORDER BY log",
             ])
             with self.subTest(query):
                 self.assertEqual(split.execute(query).fetchall(), whole.execute(query).fetchall())

@@ -49,6 +49,23 @@ class Logs(Case):
         for condition in [f"time >= '{last}'", "seq = 7"]:
             self.assertEqual(self.it.count_of("rows_read", f"SELECT * FROM log('heat') WHERE {condition}"), 1)
 
+    def test_the_newest_events_are_read_from_the_end(self):
+        self.it.append("newest", range(50_000))
+        for rest, rows, most in [
+            ("seq FROM # ORDER BY seq DESC LIMIT 10", [(49_999 - n,) for n in range(10)], 10),
+            ("value FROM # ORDER BY time DESC, seq DESC LIMIT 1 OFFSET 2", [("49997",)], 3),
+            ("max(seq), max(time) > '2020-01-01' FROM #", [(49_999, True)], 1),
+            ("log, max(seq) FROM # WHERE seq < 70 GROUP BY log", [("newest", 69)], 100),
+            ("seq FROM # WHERE value LIKE '%0' ORDER BY seq DESC LIMIT 2", [(49_990,), (49_980,)], 200),
+            ("max(seq) FROM # WHERE value = '3'", [(3,)], 50_000),
+            ("max(seq), count(*) FROM #", [(49_999, 50_000)], 50_000),
+            ("seq FROM # ORDER BY value DESC LIMIT 1", [(9_999,)], 50_000),
+        ]:
+            query = f"SELECT {rest}".replace("#", "log('newest')")
+            with self.subTest(query):
+                self.assertEqual(self.it.sql(query), rows)
+                self.assertLessEqual(self.it.count_of("rows_read", query), most)
+
     def test_replicas_compute_sums_that_do_not_wrap_around(self):
         self.it.append("large", [2**62] * 50_000)
         rest = "SELECT sum((value::bigint - seq * 0)::numeric(38)) FROM log('large')"

@@ -22,7 +22,8 @@ class Safety(Case):
             f"COPY kv TO '{file}'", f"EXPLAIN ANALYZE COPY kv TO '{file}'", f"SELECT * FROM '{file}'",
             f"CREATE EXTERNAL TABLE t STORED AS CSV LOCATION '{file}'", "SELECT * FROM 'http://127.0.0.1:1/a.csv'",
             "SET datafusion.runtime.memory_limit = '100G'", "SELECT 1 INTO t", "DROP TABLE kv", "DELETE FROM kv",
-            "WITH a AS (SELECT 1) INSERT INTO kv (key) VALUES ('a')", "BEGIN ISOLATION LEVEL SERIALIZABLE",
+            "WITH a AS (SELECT 1) INSERT INTO kv (key) VALUES ('a')", f"COPY '{file}' TO STDOUT",
+            "COPY kv TO PROGRAM 'true'", "DECLARE c CURSOR FOR WITH a AS (SELECT 1) INSERT INTO kv (key) VALUES ('a')",
         ]
         with self.it.connect() as own:
             for statement in statements:

@@ -6,27 +6,13 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion_postgres::pgwire::api::Type;
-use datafusion_postgres::pgwire::api::results::FieldFormat;
 use net_sql_wire::ErrorKind;
 use postgres_types::Kind;
 
 use crate::error::{fail, refuse};
-use crate::spelling::ensure_plain_parameter;
-
-/// Refuses an array that the library would misread.
-pub(super) fn check(bytes: &[u8], of: &Type, format: FieldFormat) -> Result<()> {
-    if format == FieldFormat::Binary {
-        return check_binary(bytes, of);
-    }
-    let element = if *of == Type::INTERVAL_ARRAY { Type::INTERVAL } else { Type::TEXT };
-    texts(bytes)?
-        .iter()
-        .flatten()
-        .try_for_each(|it| ensure_plain_parameter(it.as_bytes(), &element))
-}
 
 /// The library reserves memory for as many elements as the header claims, and ignores their type.
-fn check_binary(mut rest: &[u8], of: &Type) -> Result<()> {
+pub(super) fn check_binary(mut rest: &[u8], of: &Type) -> Result<()> {
     let rest = &mut rest;
     let invalid = || fail(ErrorKind::Invalid, format!("a binary parameter is no valid {of}"));
     let (Ok(dimensions), Ok(_flags), Ok(element)) =

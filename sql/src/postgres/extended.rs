@@ -4,30 +4,30 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::arrow::temporal_conversions::MICROSECONDS_IN_DAY;
 use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::Statement;
-use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::arrow_pg::datatypes::df::deserialize_parameters_with_server_types;
 use datafusion_postgres::pgwire;
 use futures_util::Sink;
 use net_sql_wire::ErrorKind;
 use pg_interval::Interval;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
-use pgwire::api::query::ExtendedQueryHandler;
-use pgwire::api::results::{FieldFormat, FieldInfo, Response};
+use pgwire::api::query::{ExtendedQueryHandler, send_describe_response};
+use pgwire::api::results::{DescribePortalResponse, FieldFormat, FieldInfo, Response};
 use pgwire::api::stmt::{QueryParser, StoredStatement};
 use pgwire::api::store::{Entry, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage as Backend;
-use pgwire::messages::extendedquery::Execute;
+use pgwire::messages::extendedquery::{Describe, Execute, TARGET_TYPE_BYTE_PORTAL};
 
-use super::{Connection, Prepared, arrays, commands, failed, types};
+use super::{Connection, Delivery, Prepared, arrays, failed, types};
 use crate::error::{fail, refuse};
-use crate::spelling;
+use crate::functions::times::with_seconds;
+use crate::lock;
 
 #[async_trait]
 impl QueryParser for Connection {
@@ -61,14 +61,11 @@ impl QueryParser for Connection {
         prepared: &Prepared,
         format: Option<&Format>,
     ) -> PgWireResult<Vec<FieldInfo>> {
-        let format = format.unwrap_or(&Format::UnifiedText);
-        match (&prepared.plan, &prepared.parsed) {
-            (Some(_), _) => arrow_schema_to_pg_fields(&prepared.columns, format, None),
-            (None, Statement::ShowVariable { variable }) => {
-                let name = commands::setting_name(variable);
-                Ok(vec![FieldInfo::new(name, None, None, Type::TEXT, format.format_for(0))])
+        match prepared.delivery {
+            Delivery::Rows => {
+                types::fields(&prepared.columns, format.unwrap_or(&Format::UnifiedText))
             }
-            (None, _) => Ok(Vec::new()),
+            Delivery::Copy(_) | Delivery::Cursor { .. } => Ok(Vec::new()),
         }
     }
 }
@@ -82,6 +79,23 @@ impl ExtendedQueryHandler for Connection {
         Arc::new(self.clone())
     }
 
+    /// A cursor is a portal too, and psycopg asks for its columns.
+    async fn on_describe<C>(&self, client: &mut C, describe: Describe) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<Backend> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore<Statement = Prepared>,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let name =
+            describe.name.as_ref().filter(|_| describe.target_type == TARGET_TYPE_BYTE_PORTAL);
+        let Some(cursor) = name.and_then(|name| lock(&self.state).cursors.get(name).ok()) else {
+            return self._on_describe(client, describe).await;
+        };
+        let fields = types::fields(&cursor.columns, &Format::UnifiedText)?;
+        send_describe_response(client, &DescribePortalResponse::new(fields)).await
+    }
+
     /// Streams the rows if the client wants all of them. The library would collect them first.
     async fn on_execute<C>(&self, client: &mut C, execute: Execute) -> PgWireResult<()>
     where
@@ -92,12 +106,12 @@ impl ExtendedQueryHandler for Connection {
     {
         let name = execute.name.as_deref().unwrap_or(DEFAULT_NAME);
         if let Some(Entry::Value(portal)) = client.portal_store().get_portal(name)
-            && (execute.max_rows == 0 || portal.statement.statement.plan.is_none())
+            && (execute.max_rows == 0 || !portal.statement.statement.is_plain_query())
             && matches!(*portal.state().lock().await, PortalExecutionState::Initial)
         {
             let response = self.do_query(client, &portal, 0).await?;
             *portal.state().lock().await = PortalExecutionState::Finished;
-            return self.respond(client, response, false).await;
+            return self.respond(client, &portal.statement.statement, response, false).await;
         }
         self._on_execute(client, execute).await?;
         Ok(self.send_notices(client).await?)
@@ -115,13 +129,14 @@ impl ExtendedQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        self.execute(&portal.statement.statement, values(portal)?, &portal.result_column_format)
-            .await
+        let zone = lock(&self.session.settings).zone().to_owned();
+        let values = values(portal, &zone)?;
+        self.execute(&portal.statement.statement, values, &portal.result_column_format).await
     }
 }
 
 /// The values of the parameters. The library reads those that `read` leaves to it.
-fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
+fn values(portal: &Portal<Prepared>, zone: &str) -> PgWireResult<Vec<ScalarAndMetadata>> {
     let types = &portal.statement.statement.parameters;
     // Without the client's types, which the library would prefer: for `unknown` it guesses from the value.
     let statement = StoredStatement::new(String::new(), (), Vec::new());
@@ -131,13 +146,16 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
     let mut own = Vec::new();
     for (at, (bytes, of)) in others.parameters.iter_mut().zip(types).enumerate() {
         let format = portal.parameter_format.format_for(at);
-        if let Some(value) = read(bytes.as_deref(), of, format).map_err(failed)? {
+        if let Some(value) = read(bytes.as_deref(), of, format, zone).map_err(failed)? {
             *bytes = None;
             own.push((at, value));
         }
         ensure_short_intervals(portal, at, of)?;
     }
-    let types: Vec<_> = types.iter().map(Some).collect();
+    // It fails for JSON, even without a value.
+    let is_json = |of: &Type| matches!(*of, Type::JSON | Type::JSONB);
+    let types: Vec<_> =
+        types.iter().map(|of| Some(if is_json(of) { &Type::TEXT } else { of })).collect();
     let ParamValues::List(mut values) =
         deserialize_parameters_with_server_types(&others, &[], &types)?
     else {
@@ -148,7 +166,12 @@ fn values(portal: &Portal<Prepared>) -> PgWireResult<Vec<ScalarAndMetadata>> {
 }
 
 /// The value of a parameter that the library would round or misread. `None` for the others.
-fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<ScalarValue>> {
+fn read(
+    bytes: Option<&[u8]>,
+    of: &Type,
+    format: FieldFormat,
+    zone: &str,
+) -> Result<Option<ScalarValue>> {
     match (of, bytes) {
         (&Type::NUMERIC_ARRAY, _) => refuse(
             "an array of numerics as a parameter. Pass texts, as $1::text[]::numeric(10, 2)[]",
@@ -156,6 +179,11 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (&Type::NUMERIC, None) => Ok(Some(ScalarValue::Decimal128(None, 1, 0))),
         (&Type::NUMERIC, Some(bytes)) => types::numeric_parameter(bytes, format).map(Some),
         (_, None) => Ok(None),
+        (&Type::JSON | &Type::JSONB, Some(bytes)) => {
+            // In binary, `jsonb` begins with the version 1.
+            let text = str::from_utf8(bytes.strip_prefix(&[1]).unwrap_or(bytes));
+            text.map(|text| Some(text.into())).or_else(|_| refuse("JSON that is not UTF-8"))
+        }
         // A column of the catalogue can give a parameter this type. It would turn negative.
         (&Type::OID, Some(bytes)) if !is_small_oid(bytes, format) => {
             refuse("an oid of 2^31 or more")
@@ -172,16 +200,23 @@ fn read(bytes: Option<&[u8]>, of: &Type, format: FieldFormat) -> Result<Option<S
         (&Type::TEXT_ARRAY | &Type::VARCHAR_ARRAY, Some(text)) if format == FieldFormat::Text => {
             arrays::read(text).map(Some)
         }
-        (_, Some(bytes)) => {
-            // PostgreSQL names the types of arrays so.
-            if of.name().starts_with('_') {
-                arrays::check(bytes, of, format)?;
-            }
-            if format == FieldFormat::Text {
-                spelling::ensure_plain_parameter(bytes, of)?;
-            }
-            Ok(None)
+        // The library would take a time without an offset for UTC.
+        (&Type::TIMESTAMPTZ, Some(text)) if format == FieldFormat::Text => {
+            let text = ScalarValue::from(with_seconds(&String::from_utf8_lossy(text)));
+            text.cast_to(&DataType::Timestamp(TimeUnit::Microsecond, Some(zone.into()))).map(Some)
         }
+        // The library would overflow.
+        (&Type::INTERVAL | &Type::INTERVAL_ARRAY, Some(text))
+            if format == FieldFormat::Text
+                && text.split(|it| !it.is_ascii_digit()).any(|digits| digits.len() > 9) =>
+        {
+            refuse("an interval with a number of more than nine digits as a parameter")
+        }
+        // PostgreSQL names the types of arrays so.
+        (_, Some(bytes)) if format == FieldFormat::Binary && of.name().starts_with('_') => {
+            arrays::check_binary(bytes, of).map(|()| None)
+        }
+        _ => Ok(None),
     }
 }
 

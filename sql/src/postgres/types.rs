@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch, StringArray,
+};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, Schema, SchemaRef};
 use datafusion::common::metadata::ScalarAndMetadata;
@@ -12,24 +14,23 @@ use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Statement, Value, Visit, Visitor, visit_expressions_mut,
+    Statement, Visit, Visitor, visit_expressions_mut,
 };
+use datafusion_postgres::arrow_pg::datatypes::arrow_schema_to_pg_fields;
 use datafusion_postgres::arrow_pg::encoder::encode_value;
 use datafusion_postgres::pgwire::api::Type;
+use datafusion_postgres::pgwire::api::portal::Format;
 use datafusion_postgres::pgwire::api::results::{DataRowEncoder, FieldFormat, FieldInfo};
 use datafusion_postgres::pgwire::error::PgWireResult;
 use datafusion_postgres::pgwire::messages::data::DataRow;
 use net_sql_wire::ErrorKind;
 
 use crate::error::{fail, refuse};
-use crate::{exact, gaps, numeric};
-
-/// The position of a parameter, from 0.
-fn position(expression: &Expr) -> Option<usize> {
-    let Expr::Value(value) = expression else { return None };
-    let Value::Placeholder(name) = &value.value else { return None };
-    name.strip_prefix('$')?.parse::<u16>().ok()?.checked_sub(1).map(usize::from)
-}
+use crate::functions::STRICT;
+use crate::functions::json::is_marked;
+use crate::numeric;
+use crate::settings::UTC;
+use crate::translate::{cast, position};
 
 fn sql_type(of: &Type) -> Option<ast::DataType> {
     let array = |of| {
@@ -40,7 +41,7 @@ fn sql_type(of: &Type) -> Option<ast::DataType> {
         Type::INT2 | Type::INT4 | Type::INT8 => Some(ast::DataType::BigInt(None)),
         Type::FLOAT4 => Some(ast::DataType::Real),
         Type::FLOAT8 => Some(ast::DataType::DoublePrecision),
-        Type::TEXT | Type::VARCHAR => Some(ast::DataType::Text),
+        Type::TEXT | Type::VARCHAR | Type::JSON | Type::JSONB => Some(ast::DataType::Text),
         Type::BYTEA => Some(ast::DataType::Bytea),
         Type::DATE => Some(ast::DataType::Date),
         Type::TIME => Some(ast::DataType::Time(None, ast::TimezoneInfo::None)),
@@ -94,7 +95,11 @@ impl Visitor for Completed {
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
         if let Some(ast::LimitClause::LimitOffset { limit, offset, .. }) = &query.limit_clause {
             let counts = limit.iter().chain(offset.iter().map(|offset| &offset.value));
-            counts.for_each(|count| self.suggest(count, Type::INT8));
+            for count in counts {
+                if let Expr::Cast { expr, data_type: ast::DataType::BigInt(_), .. } = count {
+                    self.suggest(expr, Type::INT8);
+                }
+            }
         }
         ControlFlow::Continue(())
     }
@@ -142,8 +147,7 @@ pub(super) fn declare(
     };
     let _ = visit_expressions_mut(&mut statement, |expression| {
         if let Some(data_type) = type_of(expression) {
-            *expression = gaps::cast(expression.clone(), data_type);
-            gaps::repeat_cast(expression);
+            *expression = cast(expression.clone(), data_type);
         }
         ControlFlow::<()>::Continue(())
     });
@@ -179,6 +183,15 @@ pub(super) fn described(columns: &DFSchema) -> SchemaRef {
         (**field).clone().with_data_type(announced(field.data_type())).with_nullable(true)
     });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}
+
+/// The description of columns for a client.
+pub(super) fn fields(columns: &Schema, format: &Format) -> PgWireResult<Vec<FieldInfo>> {
+    let mut fields = arrow_schema_to_pg_fields(columns, format, None)?;
+    for (field, _) in fields.iter_mut().zip(columns.fields()).filter(|(_, it)| is_marked(it)) {
+        *field = FieldInfo::new(field.name().to_owned(), None, None, Type::JSON, field.format());
+    }
+    Ok(fields)
 }
 
 /// The rows of a batch as the client expects them. Fails if that would change a value.
@@ -217,9 +230,8 @@ pub(super) fn misfit<T>() -> Result<T> {
 }
 
 fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<ArrayRef> {
-    let strict = CastOptions { safe: false, ..CastOptions::default() };
     let from = array.data_type();
-    let cast = |array, to| cast_with_options(array, to, &strict);
+    let cast = |array, to| cast_with_options(array, to, &STRICT);
     if to.is_decimal() && (from.is_decimal() || from.is_integer() || from.is_null()) {
         let texts = cast(array, &DataType::Utf8)?;
         let binary = || texts.as_string::<i32>().iter().map(|text| text.map(numeric::encode));
@@ -243,9 +255,22 @@ fn convert(array: &ArrayRef, to: &DataType, format: FieldFormat) -> Result<Array
     if is_no_text || to.is_decimal() || may_round && *cast(&converted, from)? != **array {
         return misfit();
     }
-    // The library would write `inf`, which clients in JavaScript read as NaN.
-    if to.is_floating() && format == FieldFormat::Text {
-        return Ok(exact::as_texts(&converted)?);
+    match to {
+        _ if format == FieldFormat::Binary => Ok(converted),
+        // The library would write `inf`, which clients in JavaScript read as NaN.
+        _ if to.is_floating() => {
+            let texts = cast(&converted, &DataType::Utf8)?;
+            let texts = texts.as_string::<i32>().iter();
+            let spell = |text: &str| text.trim_end_matches(".0").replace("inf", "Infinity");
+            Ok(Arc::new(texts.map(|text| text.map(spell)).collect::<StringArray>()))
+        }
+        // The library would drop the minutes of an offset such as India's.
+        DataType::Timestamp(_, Some(zone)) if **zone != *UTC => {
+            let format_options =
+                STRICT.format_options.with_timestamp_tz_format(Some("%F %T%.6f%:z"));
+            let options = CastOptions { safe: false, format_options };
+            Ok(cast_with_options(&converted, &DataType::Utf8, &options)?)
+        }
+        _ => Ok(converted),
     }
-    Ok(converted)
 }

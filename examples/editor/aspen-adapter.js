@@ -6,9 +6,11 @@ import { WebSocketClientAdapter } from "@automerge/automerge-repo-network-websoc
 
 /**
  * @typedef {object} Status
- * @property {"saved" | "saving" | "offline" | "refused"} state `saved`: a majority has stored all local edits.
+ * @property {"saved" | "saving" | "offline" | "refused" | "unavailable"} state `saved`: a majority has stored all
+ *   local edits. `unavailable`: the URL is unknown, or the token may not read the document.
  * @property {"forbidden" | "removed" | "too_large" | "invalid" | "capacity"} [code] The cause of a refusal.
  * @property {string} [reason] Why edits are refused or the node is offline, as a text for people.
+ * @property {string} [url] The document that has replaced a removed one, as after `aspen doc compact`.
  */
 
 // The node closes a connection with this code if trying again is pointless, as with a revoked token.
@@ -17,7 +19,7 @@ const POLICY_VIOLATION = 1008;
 export class AspenAdapter extends WebSocketClientAdapter {
   /** The status of all documents while there is no connection. */
   #outage = { state: "offline" };
-  /** What this connection has heard of each document: `stored` heads, or a `refusal`. */
+  /** What this connection has heard of each document: `stored` heads, a `refusal`, or that it `isAbsent`. */
   #documents = new Map();
   /** The functions that update the watchers of each document. */
   #watchers = new Map();
@@ -53,7 +55,9 @@ export class AspenAdapter extends WebSocketClientAdapter {
   status(handle) {
     if (this.#outage) return this.#outage;
     const known = this.#documents.get(handle.documentId);
-    if (!known || !handle.isReady()) return known?.refusal ?? { state: "saving" };
+    if (!known || !handle.isReady()) {
+      return known?.refusal ?? { state: known?.isAbsent && !handle.isReady() ? "unavailable" : "saving" };
+    }
     // The node's newest heads can arrive before their changes, so remember the local heads that it has confirmed.
     const heads = getHeads(handle.doc());
     known.confirmed = heads.filter((head) => known.stored.includes(head) || known.confirmed.includes(head));
@@ -88,14 +92,17 @@ export class AspenAdapter extends WebSocketClientAdapter {
   };
 
   receiveMessage(bytes) {
-    const { type, documentId: id, data, code, message: reason } = cbor.decode(new Uint8Array(bytes));
+    const { type, documentId: id, data, code, url, message: reason } = cbor.decode(new Uint8Array(bytes));
     if (type === "peer") {
       this.#documents.clear();
       this.#setOutage(undefined);
     } else if (type === "error" && id) {
-      this.#documents.set(id, { stored: [], confirmed: [], refusal: { state: "refused", code, reason } });
+      this.#documents.set(id, { stored: [], confirmed: [], refusal: { state: "refused", code, reason, url } });
+    } else if (type === "doc-unavailable") {
+      this.#documents.set(id, { stored: [], confirmed: [], ...this.#documents.get(id), isAbsent: true });
     } else if (type === "sync") {
-      this.#documents.set(id, { confirmed: [], ...this.#documents.get(id), stored: decodeSyncMessage(data).heads });
+      const stored = decodeSyncMessage(data).heads;
+      this.#documents.set(id, { confirmed: [], ...this.#documents.get(id), stored, isAbsent: false });
     }
     super.receiveMessage(bytes);
     this.#watchers.get(id)?.forEach((update) => update());

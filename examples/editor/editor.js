@@ -20,16 +20,23 @@ if (!settings.has("doc")) {
 }
 // The document counts as unavailable until the node is reached.
 const handle = await repo.find(settings.get("doc"), { allowableStates: ["ready", "unavailable"] });
-await handle.whenReady();
-area.value = handle.doc().text ?? "";
-area.disabled = false;
-
-network.watch(handle, ({ state, reason }) => {
+network.watch(handle, ({ state, reason, url }) => {
+  // An old link leads on to the compacted document. A browser with a copy stays, since it may have unsaved edits.
+  if (url && !handle.isReady()) {
+    settings.set("doc", url);
+    location.hash = settings;
+    location.reload();
+  }
   status.className = state;
   if (state === "refused") status.value = `refused, because ${reason}`;
+  else if (state === "unavailable") status.value = "this document does not exist, or the token may not read it";
   else if (state === "offline") status.value = `offline: ${reason ?? "check the node and the token"}. Your edits stay in this browser`;
   else status.value = state;
 });
+
+await handle.whenReady();
+area.value = handle.doc().text ?? "";
+area.disabled = false;
 
 area.addEventListener("input", () =>
   handle.change((doc) => {

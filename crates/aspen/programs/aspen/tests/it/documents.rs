@@ -63,6 +63,7 @@ fn a_version_comes_back_by_the_clock_of_the_cluster() {
     for time in ["yesterday 14:00", "2h ago"] {
         assert_eq!(cli.run(&["doc", "restore", "plan", "--at", time]).code, 3, "{time}");
     }
+    assert_eq!(cli.run(&["doc", "restore", "plan", "--at", "2200-01-01"]).code, 2);
 }
 
 #[test]
@@ -79,7 +80,11 @@ fn a_nearly_full_document_warns_until_it_is_compacted() {
     let refused = cli.run(&["doc", "set", "plan", "more", &"x".repeat(2_000)]);
     assert!(refused.stderr.contains("--document-memory-mib"), "{}", refused.stderr);
     doc("unset plan text").json();
-    doc("compact plan --yes").json();
+    let old = doc("show plan").json()["url"].as_str().unwrap().to_owned();
+    let new = doc(&format!("compact {old} --yes")).json()["url"].as_str().unwrap().to_owned();
+    assert_eq!(doc(&format!("show {new}")).json()["name"], "plan");
+    let stale = cli.run(&["doc", "rm", &old, "--yes"]);
+    assert!(stale.code == 3 && stale.stderr.contains(&new), "{}", stale.stderr);
     until("the end of the warning", || (!warns()).then_some(()));
     assert!(node.stop().1.contains("a document is nearly full"));
 }

@@ -288,7 +288,8 @@ request! {
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Write, Scope::Documents, &it.name);
 
-    /// Finds the last recorded version at a time. The cluster's clock counts, not the times in changes.
+    /// Finds the last recorded version at a time. The cluster's clock counts, not the times in changes. A time
+    /// in the future is `INVALID_REQUEST`.
     pub struct FindDocumentVersion {
         /// The document.
         pub name: String [MAX_DOCUMENT_NAME_BYTES],
@@ -324,6 +325,16 @@ request! {
     kind: |_| Kind::Write;
     needs: |it| Needs::role(Role::Admin, Scope::Documents, &it.name);
     audit: |it| format!("drop the history of the document {}", it.name);
+
+    /// Describes the document with an id. `NOT_FOUND` also if the caller may not read it.
+    pub struct FindDocument {
+        /// Its id.
+        pub id: DocumentId,
+    }
+    number: family::DOCUMENT, 13;
+    reply: Document;
+    kind: |_| READ;
+    needs: |_| Needs::right(Action::Read, Over::AnyName(Scope::Documents));
 }
 
 impl ImportDocument {

@@ -59,6 +59,7 @@ fn requests_are_pinned() {
     pin(10, FindDocumentVersion { name: name(), at_ms: 5 }, &[b"\x01a\x05"]);
     pin(11, RestoreDocument { name: name(), at: vec![id] }, &[b"\x01a\x01", &id.0]);
     pin(12, CompactDocument { name: name(), at: vec![] }, &[b"\x01a\0"]);
+    pin(13, FindDocument { id: DocumentId([7; 16]) }, &[&[7; 16]]);
 }
 
 #[test]

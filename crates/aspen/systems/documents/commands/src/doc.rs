@@ -31,7 +31,7 @@ const DOCUMENT: Columns<Document> = columns!(|it| {
     used_percent "USED %": it.used_percent,
     updated_at_ms: it.updated_at_ms,
     refused: it.refusal.as_ref().map(|refusal| refusal.cause.name());
-    refused_at_ms: it.refusal.as_ref().map(|refusal| refusal.at_ms),
+    last_refusal_at_ms: it.refusal.as_ref().map(|refusal| refusal.at_ms),
     refusal_reason: it.refusal.as_ref().map(|refusal| &refusal.reason),
     created_at_ms: it.created_at_ms,
     heads: texts(&it.heads),
@@ -45,8 +45,12 @@ const CHANGE: Columns<ChangeInfo> = columns!(|it| {
     operations: it.operations,
 });
 
-pub(super) async fn run(session: &Session, command: DocCommand) -> Result<Outcome, Failure> {
+pub(super) async fn run(session: &Session, mut command: DocCommand) -> Result<Outcome, Failure> {
     let client = session.client()?;
+    // No name has a colon.
+    for url in command.existing_documents().into_iter().filter(|name| name.contains(':')) {
+        *url = client.send(FindDocument { id: url.parse()? }).await?.name;
+    }
     let edit = async |name, path, json, message: Option<String>| {
         let edit = EditDocument { name, path, json, message: message.unwrap_or_default() };
         Ok(Outcome::new(DOCUMENT.json(&client.send(edit).await?), "OK"))

@@ -101,3 +101,6 @@ pub const MAX_EPHEMERAL_PER_SECOND: u32 = 100;
 pub const MAX_RELAYED_EPHEMERAL: usize = 512;
 /// Maximum number of ephemeral messages that wait for the editors of one document. The oldest are dropped.
 pub const MAX_QUEUED_EPHEMERAL: usize = 128;
+
+/// Maximum time by which a caller's "now" may lie ahead of the cluster's clock.
+pub(crate) const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);

@@ -123,6 +123,11 @@ pub(crate) fn not_found(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("the document {name} does not exist"))
 }
 
+/// Tells the holder of an old URL that the name has a document with this id now.
+pub(crate) fn replaced(name: &str, id: DocumentId) -> String {
+    format!("the document {name} was compacted or replaced. Open {}", id.url())
+}
+
 pub(crate) fn try_again(why: impl core::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::ServiceUnavailable, format!("{why}; try again"))
 }

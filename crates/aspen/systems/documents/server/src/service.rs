@@ -25,7 +25,7 @@ use crate::library::{Library, Loaded, heads_of};
 use crate::limits::{OPERATION_MEMORY, SESSION_MEMORY};
 use crate::measure::measure;
 use crate::members::ForwardImport;
-use crate::rows::{DOCUMENTS, PIECES, not_found, try_again};
+use crate::rows::{DOCUMENTS, IDS, PIECES, not_found, replaced, try_again};
 use crate::write::{Edit, New};
 use crate::{json, presence, versions};
 
@@ -42,6 +42,7 @@ impl Service for Documents {
         Routes::default()
             .on(&self.0, on_pool(create))
             .on(&self.0, show)
+            .on(&self.0, find)
             .on(&self.0, on_pool(get))
             .on(&self.0, on_pool(edit))
             .on(&self.0, list)
@@ -136,6 +137,20 @@ async fn show(library: Arc<Library>, _: Caller, request: ShowDocument) -> ApiRes
             return library.describe(vec![row]).await?.pop().ok_or_else(|| not_found(&slot.name));
         }
         let _ = timeout_at(end, changes.changed()).await;
+    }
+}
+
+async fn find(library: Arc<Library>, caller: Caller, request: FindDocument) -> ApiResult<Document> {
+    let store = &library.site.store;
+    let absent = || not_found(&request.id.url());
+    let owner = IDS.get(store, &request.id.to_string()).await?.map(|row| row.value.name);
+    let name =
+        owner.filter(|it| caller.may(Role::Read, Scope::Documents, it)).ok_or_else(absent)?;
+    let document = DOCUMENTS.get(store, &name).await?.ok_or_else(absent)?.value.about;
+    if document.id == request.id {
+        Ok(document)
+    } else {
+        Err(ApiError::new(ErrorCode::NotFound, replaced(&name, document.id)))
     }
 }
 

@@ -8,13 +8,15 @@
 use std::sync::Arc;
 
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_documents::{Document, DocumentVersion, FindDocumentVersion, RestoreDocument};
 use aspen_table::Txn;
 
 use crate::copy::copy_version;
 use crate::library::Library;
-use crate::limits::{EXACTLY_DATED_CHANGES, MAX_DATED_HEADS, VERSION_INTERVAL};
+use crate::limits::{
+    EXACTLY_DATED_CHANGES, MAX_CLOCK_DIFFERENCE, MAX_DATED_HEADS, VERSION_INTERVAL,
+};
 use crate::rows::{DOCUMENTS, DocumentRow, TIMELINES, not_found};
 use crate::service::or_first_reply;
 use crate::write::Edit;
@@ -60,6 +62,9 @@ pub(crate) async fn find(
     _: Caller,
     FindDocumentVersion { name, at_ms }: FindDocumentVersion,
 ) -> Result<DocumentVersion, ApiError> {
+    if at_ms > library.site.member.wall().0 + MAX_CLOCK_DIFFERENCE.as_millis() as u64 {
+        return Err(invalid("that time is in the future. Name its day, as in \"yesterday 14:00\""));
+    }
     let newest = version_of(&row_of(&library, &name).await?.about);
     let timeline = TIMELINES.get(&library.site.store, &name).await?;
     let earlier = timeline.map(|row| row.value.versions).unwrap_or_default();

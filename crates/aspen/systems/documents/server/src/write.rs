@@ -163,7 +163,14 @@ impl Library {
         let id = DocumentId::from_random(rand::random());
         let row = DocumentRow::new(slot.name.clone(), id, old.team.clone(), now.0);
         let fill: Edit = Box::new(move |new, _| copy_version(&mut doc, &at, new, "compact", now));
-        let (row, segment) = self.build(row, fill).await?;
+        let (row, segment) = self.build(row, fill).await.map_err(|error| match error.code {
+            ErrorCode::TooLarge => {
+                let text = "the content is too large even without its history. Remove some of it, or raise \
+                            --document-memory-mib";
+                ApiError::new(error.code, text)
+            }
+            _ => error,
+        })?;
         let attempt = OnceLock::new();
         let prepare = |txn: Txn| {
             txn.expect(&DOCUMENTS, &slot.name, revision);

@@ -184,7 +184,12 @@ const drills = {
     await until("the restore", () => handle.doc().day);
     assert.deepEqual(content(handle), wanted);
     const { url } = await cli("doc", "compact", name, "--yes");
-    assert((await reaches(handle, "refused")).reason.includes(url));
+    assert.equal((await reaches(handle, "refused")).url, url);
+    const visitor = watched(2);
+    await until("the peer", () => visitor.repo.peers.length);
+    const open = (link) => visitor.repo.find(link, { allowableStates: ["ready", "unavailable"] });
+    assert.equal((await visitor.reaches(await open(handle.url), "refused")).url, url);
+    await visitor.reaches(await open(generateAutomergeUrl()), "unavailable");
     assert.deepEqual(content(await find(url)), wanted);
   },
 

@@ -37,7 +37,7 @@ Examples:
     /// Print a document or one of its values as JSON. A text is printed as it is.
     #[command(after_help = "Examples:\n  aspen doc get notes\n  aspen doc get notes tasks.0.title")]
     Get {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// A path such as tasks.0.title, or a JSON Pointer such as /tasks/0/title.
         path: Option<String>,
@@ -53,7 +53,7 @@ Examples:
   aspen doc set notes tasks.- '{\"title\": \"Ship\"}' -m 'add a task'
   aspen doc set notes zip 10115 --text")]
     Set {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// A path such as tasks.0.title, or a JSON Pointer. The step - appends to a list.
         path: String,
@@ -70,7 +70,7 @@ Examples:
     /// Remove a value. The history keeps it.
     #[command(after_help = "Example:\n  aspen doc unset notes tasks.0")]
     Unset {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// A path such as tasks.0, or a JSON Pointer.
         path: String,
@@ -87,13 +87,13 @@ Examples:
     /// Show a document's URL, size and version, and why an editor's changes were last refused.
     #[command(after_help = "Example:\n  aspen doc show notes")]
     Show {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
     },
     /// List the changes of a document, the newest first.
     #[command(after_help = "Example:\n  aspen doc history notes")]
     History {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// The number of changes.
         #[arg(long, default_value = "100")]
@@ -105,7 +105,7 @@ Examples:
   aspen doc restore team/plan --at \"yesterday 14:00\"
   aspen doc restore team/plan --at \"2h ago\"")]
     Restore {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// The version that the cluster had at a time, such as "2h ago", "yesterday 14:00" or
         /// 2027-03-01T14:00:00Z. Or a change of `doc history`; repeat it for concurrent changes.
@@ -115,7 +115,7 @@ Examples:
     /// Drop the history of a document, and print its new URL. Editors must open the new URL.
     #[command(after_help = "Example:\n  aspen doc compact team/plan")]
     Compact {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// Keep an earlier version in place of the newest, as in `doc restore`.
         #[arg(long, value_name = "TIME|CHANGE", value_parser = parse_at)]
@@ -127,7 +127,7 @@ Examples:
     /// Print a value as one line of JSON, now and whenever it changes. An absent value is null.
     #[command(after_help = "Example:\n  aspen doc watch notes title")]
     Watch {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// A path such as tasks.0.title, or a JSON Pointer.
         path: Option<String>,
@@ -152,7 +152,7 @@ Examples:
     /// Write a document with its history to a new Automerge file.
     #[command(after_help = "Example:\n  aspen doc export notes notes.automerge")]
     Export {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// The file, or - for stdout.
         file: PathBuf,
@@ -171,10 +171,31 @@ Examples:
     /// Remove a document with its history. Editors keep their copies, but cannot bring it back.
     #[command(after_help = "Example:\n  aspen doc rm notes")]
     Rm {
-        /// The document's name.
+        /// The document's name or URL.
         name: String,
         /// Do not ask.
         #[arg(long, short)]
         yes: bool,
     },
+}
+
+impl DocCommand {
+    /// The arguments that name a document which must exist. A URL can stand in their place.
+    pub(super) fn existing_documents(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Create { .. } | Self::Ls { .. } | Self::Import { .. } => Vec::new(),
+            Self::Merge { name, from } => vec![name, from],
+            Self::Fork { source: name, .. }
+            | Self::Get { name, .. }
+            | Self::Set { name, .. }
+            | Self::Unset { name, .. }
+            | Self::Show { name }
+            | Self::History { name, .. }
+            | Self::Restore { name, .. }
+            | Self::Compact { name, .. }
+            | Self::Watch { name, .. }
+            | Self::Export { name, .. }
+            | Self::Rm { name, .. } => vec![name],
+        }
+    }
 }

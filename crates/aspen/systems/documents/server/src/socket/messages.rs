@@ -94,6 +94,9 @@ pub(crate) struct Outgoing<'m> {
     /// The cause of a refusal. Stock adapters ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) code: Option<&'m str>,
+    /// The URL of the document that has replaced a refused one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) url: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_metadata: Option<PeerMetadata<'m>>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -30,7 +30,7 @@ use crate::library::Slot;
 use crate::limits::{MAX_EPHEMERAL_BYTES, SESSION_MEMORY, SOCKET_QUEUE};
 use crate::members::Ephemeral;
 use crate::presence::{self, Queued};
-use crate::rows::{DOCUMENTS, IDS, not_found, try_again};
+use crate::rows::{DOCUMENTS, IDS, not_found, replaced, try_again};
 
 /// The first and the longest pause while the cluster cannot answer.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -50,6 +50,8 @@ pub(super) struct Session {
     refusal: Option<(RefusalCause, String)>,
     /// Whether the client could only read the document when it was last asked.
     is_reader: bool,
+    /// The document that has the name of this removed one.
+    successor: Option<DocumentId>,
 }
 
 struct Open {
@@ -73,6 +75,7 @@ impl Session {
             has_copy: false,
             refusal: None,
             is_reader: false,
+            successor: None,
         })
     }
 
@@ -227,8 +230,7 @@ impl Session {
 
     /// Tells the client why its changes are not stored. Operators hear each reason once.
     async fn refuse(&mut self, cause: RefusalCause, reason: String) -> Result<(), ApiError> {
-        let code = Some(cause.name());
-        self.peer.send(Outgoing { message: Some(&reason), code, ..self.message("error") }).await?;
+        self.send_error(cause, &reason).await?;
         let refusal = (cause, reason);
         if self.refusal.as_ref() != Some(&refusal) {
             let client = &self.peer.client;
@@ -239,19 +241,25 @@ impl Session {
         Ok(())
     }
 
-    /// Forgets a document that is gone or hidden, and tells a client with a copy why.
+    async fn send_error(&self, cause: RefusalCause, reason: &str) -> Result<(), ApiError> {
+        let code = Some(cause.name());
+        let url = self.successor.filter(|_| cause == RefusalCause::Removed).map(|id| id.url());
+        self.peer.send(Outgoing { message: Some(reason), code, url, ..self.message("error") }).await
+    }
+
+    /// Forgets a document that is gone or hidden, and tells a client with a copy why. A client that only
+    /// follows an old link has no changes to refuse, but still hears of a removal.
     async fn close(&mut self) -> Result<(), ApiError> {
         lock(&self.exchange).reset();
         self.open = None;
-        if self.has_copy
-            && let Some((cause, reason)) = self.why_absent().await?
-        {
-            self.refuse(cause, reason).await?;
+        match self.why_absent().await? {
+            Some((cause, reason)) if self.has_copy => self.refuse(cause, reason).await,
+            Some((cause @ RefusalCause::Removed, reason)) => self.send_error(cause, &reason).await,
+            _ => Ok(()),
         }
-        Ok(())
     }
 
-    async fn why_absent(&self) -> Result<Option<(RefusalCause, String)>, ApiError> {
+    async fn why_absent(&mut self) -> Result<Option<(RefusalCause, String)>, ApiError> {
         let client = &self.peer.client;
         let store = &client.library.site.store;
         let Some(owner) = IDS.get(store, &self.id.to_string()).await?.map(|row| row.value) else {
@@ -264,9 +272,10 @@ impl Session {
             return Ok(Some((RefusalCause::Forbidden, text.into())));
         }
         let name = &owner.name;
-        let text = match DOCUMENTS.get(store, name).await?.map(|row| row.value.about.id) {
+        self.successor = DOCUMENTS.get(store, name).await?.map(|row| row.value.about.id);
+        let text = match self.successor {
             Some(id) if id == self.id => return Ok(None),
-            Some(id) => format!("the document {name} was compacted or replaced. Open {}", id.url()),
+            Some(id) => replaced(name, id),
             None => format!("the document {name} was removed. Save your copy as a new document"),
         };
         Ok(Some((RefusalCause::Removed, text)))

@@ -157,11 +157,8 @@ async fn a_foreign_id_or_an_oversized_message_fails_only_its_document() {
     let message =
         |id: &str| Outgoing { kind: "sync", document_id: Some(id.into()), ..Outgoing::default() };
     assert_eq!(editor.ask(message("other")).await.kind, "doc-unavailable");
-    let bytes = Outgoing {
-        data: Some(vec![0; limits::MAX_IMPORT_BYTES].into()),
-        ..message(&id)
-    }
-    .encode();
+    let bytes =
+        Outgoing { data: Some(vec![0; limits::MAX_IMPORT_BYTES].into()), ..message(&id) }.encode();
     let head = [&[0x82, 0xff][..], &(bytes.len() as u64).to_be_bytes(), &[0; 4]].concat();
     editor.0.write_all(&[head, bytes].concat()).await.unwrap();
     let answer = editor.next().await;

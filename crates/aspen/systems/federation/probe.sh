@@ -3,7 +3,7 @@
 RIGHTS="full:shared/ read:followed/"
 
 prepare() {
-    aspen federation share --keys shared/ --with itself |
+    aspen federation share itself --keys shared/ |
         aspen federation follow - --as itself --under followed/
 }
 

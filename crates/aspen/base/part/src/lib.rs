@@ -21,6 +21,6 @@ pub use net_crypto::write_private;
 pub use net_disk::encryption;
 pub use part::{InvalidSetting, Part, Tables};
 pub use passes::{PassHolder, Passes, has_capacity};
-pub use shareable::{MAX_SUMMARY_BYTES, Shareable, Shareables, SourceId};
+pub use shareable::{About, Attachment, MAX_SUMMARY_BYTES, Shareable, Shareables};
 pub use site::{Freezer, Ports, Signer, Site, TokenCheck, TokenPolicy};
 pub use undo::{Live, Restorer, SavedRows, Undo, copied_id};

@@ -28,8 +28,12 @@ impl Peer {
         self.cli.json(&Vec::from_iter(line.split_whitespace())).json()
     }
 
-    fn invite(&self, follower: &Self, options: &str) -> String {
-        let shared = self.run(&format!("federation share --with {} {options}", follower.name));
+    fn metrics(&self) -> String {
+        crate::http::ask(&self.node.field("http"), "/metrics")
+    }
+
+    pub(crate) fn invite(&self, follower: &Self, options: &str) -> String {
+        let shared = self.run(&format!("federation share {} {options}", follower.name));
         shared["invitation"].as_str().unwrap().to_owned()
     }
 
@@ -101,12 +105,11 @@ async fn an_invitation_through_a_relay_works_once_and_opens_no_cluster() {
     office.wait_for("doc get notes title", "/value", json!("Plan"));
     shop.run("doc rm notes --yes");
     shop.run("doc create notes");
-    office.run("federation resume shop");
-    office.wait_for(
-        "federation conflicts",
-        "/items/0/why",
-        json!("the source has removed it, and the copy stays"),
-    );
+    office.wait_for("federation status", "/sources/0/state", json!("incomplete"));
+    assert_eq!(office.run("doc get notes title")["value"], "Plan");
+    office.run("doc rm notes --yes");
+    office.wait_for("doc get notes", "/value", json!({}));
+    office.wait_for("federation status", "/sources/0/state", json!("current"));
 
     let text = shop.invite(&office, "");
     assert!(
@@ -117,5 +120,84 @@ async fn an_invitation_through_a_relay_works_once_and_opens_no_cluster() {
     let guest = Client::connect(&forged, ClientOptions::default()).unwrap();
     guest.node().connect(&forged.peers()[0]).await.unwrap();
     guest.send_to(&forged.peers()[0], ReadKey::newest("a".parse().unwrap())).await.unwrap_err();
-    assert_eq!(hub.cli.run(&["federation", "share", "--with", "x", "--keys", ""]).code, 2);
+    assert_eq!(hub.cli.run(&["federation", "share", "x", "--keys", ""]).code, 2);
+}
+
+#[test]
+fn documents_with_a_shared_prefix_merge_both_ways() {
+    let folder = TempDir::new().unwrap();
+    let [paris, berlin] = ["paris", "berlin"].map(|name| Peer::start(&folder, name));
+    paris.run("doc create team/old");
+    paris.run("doc create teammate");
+    berlin.follow(&paris, "--doc team/");
+    paris.follow(&berlin, "--doc team/");
+    berlin.run("doc set team/old city Berlin");
+    berlin.run("doc create team/new");
+    paris.wait_for("doc get team/old city", "/value", json!("Berlin"));
+    paris.wait_for("doc get team/new", "/value", json!({}));
+    paris.run("doc set team/new city Paris");
+    berlin.wait_for("doc get team/new city", "/value", json!("Paris"));
+    assert_eq!(berlin.cli.run(&["doc", "get", "teammate"]).code, 3);
+    paris.wait_for("federation status", "/followers/0/state", json!("current"));
+    assert_eq!(paris.run("federation status")["followers"][0]["lag_bytes"], 0);
+    for row in ["lag_bytes{source=\"berlin\"} 0", "follower_current{follower=\"berlin\"} 1"] {
+        until(row, || paris.metrics().contains(&format!("aspen_federation_{row}")).then_some(()));
+    }
+
+    // A removed document does not return from the other cluster, which has a later change for it.
+    paris.run("doc rm team/old --yes");
+    berlin.run("doc set team/old city Bonn");
+    berlin.run("doc set team/new city Bonn");
+    paris.wait_for("doc get team/new city", "/value", json!("Bonn"));
+    paris.wait_for("federation status", "/sources/0/state", json!("current"));
+    assert_eq!(paris.cli.run(&["doc", "get", "team/old"]).code, 3);
+
+    paris.run("doc compact team/new --yes");
+    berlin.wait_for("federation status", "/sources/0/state", json!("incomplete"));
+    assert!(berlin.run("federation conflicts").to_string().contains("compacted"));
+    berlin.run("doc rm team/new --yes");
+    berlin.wait_for("doc show team/new", "/url", paris.run("doc show team/new")["url"].clone());
+}
+
+#[test]
+fn a_source_calls_no_follower_current_that_lacks_a_change() {
+    let folder = TempDir::new().unwrap();
+    let [paris, berlin] = ["paris", "berlin"].map(|name| Peer::start(&folder, name));
+    berlin.follow(&paris, "--keys config/ --doc team/");
+    let is_current = || paris.run("federation status")["followers"][0]["state"] == "current";
+    for write in ["kv set config/color red", "doc create team/plan"] {
+        until("the receipts", || is_current().then_some(()));
+        berlin.run("federation pause paris");
+        paris.run(write);
+        assert!(!is_current(), "{write}");
+        berlin.run("federation resume paris");
+    }
+}
+
+#[test]
+fn a_hub_says_that_it_withholds_keys_and_a_share_can_lose_a_prefix() {
+    let folder = TempDir::new().unwrap();
+    let [paris, hub, shop] = ["paris", "hub", "shop"].map(|name| Peer::start(&folder, name));
+    paris.run("kv batch-write a/key=1 b/key=1");
+    hub.follow(&paris, "--keys a/ --keys b/");
+    let shared = hub.cli.run(&["federation", "share", "shop", "--keys", "a/"]);
+    assert!(shared.stderr.contains("not passed on"), "{}", shared.stderr);
+    assert_eq!(shop.follow(&hub, "")["withheld"][0]["name"], "a/");
+
+    paris.run("federation unshare hub --keys a/");
+    paris.run("kv batch-write a/key=2 b/key=2");
+    hub.wait_for("kv get b/key", "/value", json!("2"));
+    let kept = hub.run("kv get -v a/key");
+    assert_eq!([&kept["value"], &kept["origin"]], ["1", "local"]);
+    shop.wait_for("kv get a/key", "/value", json!("1"));
+
+    // A paused follower cannot tell how far it is behind.
+    hub.run("federation pause paris");
+    let source = &hub.run("federation status")["sources"][0];
+    assert_eq!([&source["lag_revisions"], &source["lag_bytes"]], [&Value::Null; 2]);
+    until("metrics without a lag", || {
+        let metrics = hub.metrics();
+        let has = |row: &str| metrics.contains(&format!("aspen_federation_{row}{{source"));
+        (has("current") && !has("lag_bytes")).then_some(())
+    });
 }

@@ -1,40 +1,92 @@
-//! Repositories that two clusters share, with stock git. The forge's own tests have the rules for each ref.
+//! Mirrors of repositories, with stock git. The forge's own tests have the rules for each ref.
 
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::federation::Peer;
 use crate::git::{Work, token, url};
+use crate::lfs::{Objects, oid};
 use crate::process::until;
 
+fn writer(peer: &Peer, repo: &str) -> String {
+    token(&peer.node, "ada", &[&format!("repo-write:{repo}")])
+}
+
+/// Creates a repository with one commit, and returns a clone of it.
+fn create(folder: &TempDir, peer: &Peer, repo: &str, clone: &str) -> Work {
+    peer.run(&format!("repo create {repo}"));
+    let work = Work::init(folder, clone, &url(&peer.node, repo, &writer(peer, repo)));
+    work.commit("README", clone);
+    work.git(&["push", "origin", "main"]);
+    work
+}
+
 #[test]
-fn two_clusters_exchange_commits_and_a_merge_ends_their_conflict() {
+fn a_mirror_is_read_only_until_it_is_promoted() {
     let folder = TempDir::new().unwrap();
     let [paris, berlin] = ["paris", "berlin"].map(|name| Peer::start(&folder, name));
-    let [at_paris, at_berlin] = [&paris.node, &berlin.node]
-        .map(|node| url(node, "team/app", &token(node, "ada", &["repo-write:team/app"])));
-    paris.run("repo create team/app");
-    let ada = Work::init(&folder, "ada", &at_paris);
-    ada.commit("README", "first");
-    ada.git(&["tag", "--annotate", "-m", "First", "v1"]);
-    ada.git(&["push", "origin", "main", "main:topic", "v1"]);
-    berlin.follow(&paris, "--repo team/app");
-    let bob = Work::clone(&folder, "bob", &[&at_berlin]);
-    assert_eq!(bob.git(&["describe"]), "v1");
+    berlin.follow(&paris, "--repo team/");
+    let ada = create(&folder, &paris, "team/app", "ada");
+    berlin.wait_for("repo show team/app", "/mirror_of", json!("paris"));
+    berlin.run("repo set team/app --protect main");
+    let at_berlin = url(&berlin.node, "team/app", &writer(&berlin, "team/app"));
+    let second = ada.commit("README", "second");
+    ada.git(&["push", "origin", "main"]);
+    until("the protected branch", || (ada.remote(&at_berlin, "main") == second).then_some(()));
 
-    let ours = bob.commit("berlin", "text");
-    bob.git(&["push"]);
-    let theirs = ada.commit("paris", "text");
-    ada.git(&["push", "origin", "main", ":topic"]);
-    berlin.wait_for("federation conflicts", "/count", json!(1));
-    assert_eq!([bob.remote("origin", "main"), bob.remote("origin", "topic")], [&ours, ""]);
+    let [lfs_paris, lfs_berlin] = [&paris, &berlin]
+        .map(|peer| Objects::of(&peer.node, "team/app", &writer(peer, "team/app")));
+    let large = vec![7; 300_000];
+    assert_eq!(lfs_paris.ask("PUT", &oid(&large), &large).0, 200);
+    until("the LFS object", || (lfs_berlin.ask("GET", &oid(&large), b"").1 == large).then_some(()));
 
-    paris.follow(&berlin, "--repo team/app");
-    bob.git(&["pull", "--no-rebase", "--no-edit", "origin", &theirs]);
-    bob.git(&["push"]);
-    let refs = bob.git(&["ls-remote", "origin"]);
-    until("the merge in Paris", || (ada.git(&["ls-remote", "origin"]) == refs).then_some(()));
-    for peer in [&paris, &berlin] {
-        peer.wait_for("federation conflicts", "/count", json!(0));
+    let as_ada = writer(&berlin, "team/app");
+    let refusals = [
+        ada.refused(&["push", &at_berlin, "main:topic"]),
+        String::from_utf8(lfs_berlin.ask("PUT", &oid(b"local"), b"local").1).unwrap(),
+        berlin.cli.run(&["repo", "clear", "team/app", "--yes"]).stderr,
+        berlin
+            .cli
+            .run(&["--token", &as_ada, "repo", "patch", "merge", "1", "--repo", "team/app"])
+            .stderr,
+    ];
+    for refusal in refusals {
+        assert!(refusal.contains("read-only mirror of the cluster paris"), "{refusal}");
     }
+
+    assert_eq!(berlin.run("federation promote team/")["count"], 1);
+    ada.git(&["push", &at_berlin, "main:topic"]);
+    ada.commit("README", "third");
+    ada.git(&["push", "origin", "main"]);
+    berlin.wait_for("federation status", "/sources/0/state", json!("incomplete"));
+    assert_eq!([ada.remote(&at_berlin, "main"), ada.remote(&at_berlin, "topic")], [&*second; 2]);
+}
+
+#[test]
+fn an_unrelated_repository_stays_as_it_is_and_under_keeps_both() {
+    let folder = TempDir::new().unwrap();
+    let [rome, berlin] = ["rome", "berlin"].map(|name| Peer::start(&folder, name));
+    let theirs = create(&folder, &rome, "team/web", "theirs");
+    theirs.git(&["push", "origin", "main:release"]);
+    let ours = create(&folder, &berlin, "team/web", "ours");
+    let before = ours.git(&["ls-remote", "origin"]);
+
+    let invitation = rome.invite(&berlin, "--repo team/");
+    let preview = berlin.run(&format!("federation follow {invitation} --as rome --dry-run"));
+    assert_eq!(preview["left_out"]["items"][0]["what"], "repo team/web");
+    assert_eq!(rome.run("federation status")["followers"][0]["state"], "invited");
+    assert_eq!(
+        berlin.run(&format!("federation follow {invitation} --as rome"))["state"],
+        "incomplete"
+    );
+    berlin.run("federation unfollow rome");
+
+    rome.run("doc create plan");
+    let invitation = rome.invite(&berlin, "--repo team/ --doc plan");
+    let followed = berlin.run(&format!("federation follow {invitation} --as rome --under rome/"));
+    assert_eq!(followed["state"], "current");
+    berlin.run("doc get rome/plan");
+    let mirror = url(&berlin.node, "rome/team-web", &writer(&berlin, "rome/team-web"));
+    assert_eq!(ours.git(&["ls-remote", &mirror]), theirs.git(&["ls-remote", "origin"]));
+    assert_eq!(ours.git(&["ls-remote", "origin"]), before);
 }

@@ -38,7 +38,7 @@ impl Objects {
     }
 
     /// The status and the body of an answer. A refusal must have the type from which git-lfs reads a message.
-    fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    pub(crate) fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let mut curl = Command::new("curl");
         curl.args(["-q", "-sS", "--noproxy", "*", "-X", method]);
         curl.args(["-w", "%{stderr}%{http_code} %{content_type}"]);

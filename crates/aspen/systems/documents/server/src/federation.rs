@@ -2,23 +2,26 @@
 //!
 //! A summary is a list of hashes of changes. An export is the document's id, then Automerge's bytes.
 //!
-//! Invariant: an import changes only the document with the given name, and only if that has the export's id.
+//! Invariants: an import changes only the document with the given name, and only if that has the export's id; a
+//! removed document stays removed, or two clusters that share it could never get rid of it.
 
 use std::collections::HashSet;
 use std::path::Path;
 
+use aspen_api::codec::Wire;
 use aspen_api::kv::Consistency::Linearizable;
 use aspen_api::service::BoxFuture;
 use aspen_api::{ApiError, ErrorCode, Key, Scope};
 use aspen_documents::limits::{MAX_FILE_PAGE_BYTES, MAX_IMPORT_BYTES};
 use aspen_documents::{DocumentId, IfAbsent, ImportDocument, check_name};
-use aspen_part::{MAX_SUMMARY_BYTES, Shareable, SourceId};
+use aspen_part::{About, MAX_SUMMARY_BYTES, Shareable};
+use aspen_table::AnyTable;
 use automerge::ChangeHash;
 use bytes::Bytes;
 
 use crate::library::{Library, Loaded, has_change};
 use crate::measure::malformed;
-use crate::rows::{DOCUMENTS, try_again};
+use crate::rows::{DOCUMENTS, IDS, try_again};
 
 const ID_BYTES: usize = size_of::<DocumentId>();
 /// Actors whose last change is in a summary.
@@ -49,9 +52,28 @@ impl Shareable for Library {
         Scope::Documents
     }
 
-    fn row(&self, name: &str) -> Result<Key, ApiError> {
-        check_name(name)?;
-        DOCUMENTS.key(&name.to_owned())
+    fn row_prefix(&self) -> &'static str {
+        DOCUMENTS.prefix()
+    }
+
+    fn about(&self, key: &Key, row: Bytes) -> Result<About, ApiError> {
+        let document = DOCUMENTS.decode(key, row)?.about;
+        let heads: Vec<u8> = document.heads.iter().flat_map(Wire::to_bytes).collect();
+        Ok(About {
+            id: Some(Bytes::copy_from_slice(&document.id.0)),
+            digest: Some(Bytes::copy_from_slice(&blake3::hash(&heads).as_bytes()[..16])),
+            bytes: document.bytes,
+            ..About::default()
+        })
+    }
+
+    fn local_name(&self, under: &str, name: &str) -> Result<String, ApiError> {
+        let name = [under, name].concat();
+        check_name(&name).map(|()| name)
+    }
+
+    fn is_mirrored(&self) -> bool {
+        false
     }
 
     fn max_export_bytes(&self) -> u64 {
@@ -81,30 +103,39 @@ impl Shareable for Library {
         })
     }
 
+    fn was_removed<'a>(
+        &'a self,
+        name: &'a str,
+        id: &'a [u8],
+    ) -> BoxFuture<'a, Result<bool, ApiError>> {
+        Box::pin(async move {
+            let Ok(id) = id.try_into().map(DocumentId) else { return Ok(false) };
+            let owner = IDS.get(&self.site.store, &id.to_string()).await?;
+            Ok(owner.is_some_and(|it| it.value.is_removed && it.value.name == name))
+        })
+    }
+
     fn import<'a>(
         &'a self,
         name: &'a str,
-        source: SourceId<'a>,
+        _source: &'a str,
         file: &'a Path,
-    ) -> BoxFuture<'a, Result<Vec<String>, ApiError>> {
+    ) -> BoxFuture<'a, Result<(), ApiError>> {
         Box::pin(async move {
             let file = Bytes::from(tokio::fs::read(file).await.map_err(try_again)?);
             let id = DocumentId(*file.first_chunk().ok_or_else(|| malformed("it has no id"))?);
+            // A copy that was removed under another name may return, as after a change of `--under`.
+            let owner = IDS.get(&self.site.store, &id.to_string()).await?;
+            let has_moved = owner.is_some_and(|it| it.value.name != name);
             let import = ImportDocument {
                 name: name.to_owned(),
                 id: Some(id),
-                if_absent: IfAbsent::Restore,
+                if_absent: if has_moved { IfAbsent::Restore } else { IfAbsent::Create },
                 staged: None,
                 bytes: file.slice(ID_BYTES..),
             };
             let team = aspen_api::team::current().map(|it| it.to_string());
-            match self.forward(&team, import).await {
-                Err(error) if error.code == ErrorCode::Conflict => Ok(vec![format!(
-                    "the document {name} of {} was left out: {}",
-                    source.name, error.message
-                )]),
-                imported => imported.map(|_| Vec::new()),
-            }
+            self.forward(&team, import).await.map(drop)
         })
     }
 }

@@ -21,9 +21,9 @@ numbers! {
     pub enum ItemKind {
         /// The keys with a prefix.
         Keys = 1 as "keys",
-        /// A repository's branches and tags.
+        /// The branches, tags and LFS objects of a repository, or of all with a prefix that ends with `/`.
         Repo = 2 as "repo",
-        /// A document.
+        /// A document, or all with a prefix that ends with `/`.
         Document = 3 as "doc",
         /// Calls of a plugin.
         Plugin = 4 as "plugin",
@@ -86,6 +86,16 @@ impl fmt::Display for Item {
 }
 
 impl Item {
+    /// Whether it stands for all repositories or documents that begin with its name.
+    pub fn is_prefix(&self) -> bool {
+        matches!(self.kind, ItemKind::Repo | ItemKind::Document) && self.name.ends_with('/')
+    }
+
+    /// Whether it shares the repository or the document with a name.
+    pub fn covers(&self, kind: ItemKind, name: &str) -> bool {
+        self.kind == kind && (self.name == name || self.is_prefix() && name.starts_with(&self.name))
+    }
+
     /// Several items in one line.
     pub fn list(items: &[Self]) -> String {
         items.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")

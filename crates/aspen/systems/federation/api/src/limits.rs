@@ -13,6 +13,8 @@ pub const MAX_NAME_BYTES: usize = 64;
 pub const MAX_ANNOUNCED: usize = 256;
 /// Maximum number of conflicts in one answer.
 pub const MAX_LISTED_CONFLICTS: usize = 1_000;
+/// Maximum size in bytes of each of the two texts of a conflict. Longer texts are cut.
+pub const MAX_CONFLICT_TEXT_BYTES: usize = 1 << 10;
 /// Maximum size in bytes of a line for people.
 pub const MAX_LINE_BYTES: usize = 8 << 10;
 /// Maximum size of an invitation's text in bytes.

@@ -5,8 +5,8 @@ use aspen_api::kv::Consistency;
 use aspen_api::{Action, Key, Kind, Needs, Over, Prefix, Revision, family, request};
 use aspen_plugin_api::requests::{CallPlugin, PluginReply};
 
-use crate::limits::{MAX_ITEMS, MAX_NAME_BYTES};
-use crate::{ConflictList, FederationStatus, Invitation, Item, KeyOrigin};
+use crate::limits::{MAX_ITEM_BYTES, MAX_ITEMS, MAX_NAME_BYTES};
+use crate::{ConflictList, FederationStatus, FollowPreview, Invitation, Item, KeyOrigin, Promoted};
 
 request! {
     /// Creates a share or adds to it, and answers with an invitation for all of it.
@@ -24,16 +24,21 @@ request! {
     needs: |_| Needs::Admin("share with other clusters");
     audit: |it| format!("share with the cluster {}: {}", it.with, Item::list(&it.items));
 
-    /// Ends a share. The follower keeps its copies.
+    /// Ends a share, or a part of it. The follower keeps its copies.
     pub struct Unshare {
         /// The follower.
         pub with: String [MAX_NAME_BYTES],
+        /// The items to take out; empty for the whole share.
+        pub items: Vec<Item> [MAX_ITEMS],
     }
     number: family::FEDERATION, 1;
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("share with other clusters");
-    audit: |it| format!("end the share with the cluster {}", it.with);
+    audit: |it| match &it.items[..] {
+        [] => format!("end the share with the cluster {}", it.with),
+        items => format!("stop sharing with the cluster {}: {}", it.with, Item::list(items)),
+    };
 
     /// Follows a cluster, once it has answered. A new invitation for the same share replaces the old one, and
     /// absent settings then stay.
@@ -42,12 +47,14 @@ request! {
         pub invitation: Invitation,
         /// A name for the source in place of its own.
         pub name: Option<String> [MAX_NAME_BYTES],
-        /// The text before each of its keys here.
+        /// The text before the names of its keys, repositories and documents here.
         pub under: Option<Prefix>,
         /// From 1; the lower number wins a key.
         pub priority: Option<u32>,
         /// Whether it gets calls of its shared plugins that this cluster lacks.
         pub forwards: Option<bool>,
+        /// Whether to follow a source that has gone back in time, and to lose the newer data here.
+        pub accepts_loss: bool,
     }
     number: family::FEDERATION, 2;
     reply: crate::SourceStatus;
@@ -65,12 +72,18 @@ request! {
         pub forwards: Option<bool>,
         /// Whether nothing is exchanged with it.
         pub is_paused: Option<bool>,
+        /// See [`Follow::accepts_loss`].
+        pub accepts_loss: bool,
     }
     number: family::FEDERATION, 3;
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("follow other clusters");
-    audit: |it| format!("change how the cluster {} is followed", it.name);
+    audit: |it| if it.accepts_loss {
+        format!("accept the loss of data that the cluster {} no longer has", it.name)
+    } else {
+        format!("change how the cluster {} is followed", it.name)
+    };
 
     /// Stops following a cluster. It is listed as leaving until its records are removed.
     pub struct Unfollow {
@@ -103,7 +116,7 @@ request! {
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::Admin("list other clusters");
 
-    /// Lists the keys, refs and documents that differ from their sources.
+    /// Lists what was not applied, and what a stopped follower would lose.
     pub struct ListConflicts {
         /// Only those of this source.
         pub source: Option<String> [MAX_NAME_BYTES],
@@ -135,4 +148,25 @@ request! {
     reply: PluginReply;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("send requests to other clusters");
+
+    /// Asks the source of an invitation, and tells what [`Follow`] would do. It changes no data.
+    pub struct PreviewFollow {
+        /// The request to try.
+        pub follow: Follow,
+    }
+    number: family::FEDERATION, 10;
+    reply: FollowPreview;
+    kind: |_| Kind::Read(Consistency::Linearizable);
+    needs: |_| Needs::Admin("follow other clusters");
+
+    /// Makes mirrors writable. Their source no longer changes them, and need not answer.
+    pub struct PromoteMirrors {
+        /// The name of a repository here, or a prefix that ends with `/`.
+        pub name: String [MAX_ITEM_BYTES],
+    }
+    number: family::FEDERATION, 11;
+    reply: Promoted;
+    kind: |_| Kind::Write;
+    needs: |_| Needs::Admin("promote mirrors");
+    audit: |it| format!("promote the mirror {}", it.name);
 }

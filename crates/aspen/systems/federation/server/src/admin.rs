@@ -1,52 +1,31 @@
-//! The requests with which operators change shares and sources.
+//! The requests with which operators change sources.
 
 use std::sync::Arc;
 
 use aspen_api::cluster::Done;
 use aspen_api::service::Caller;
-use aspen_api::{ApiError, ErrorCode, KeyRange, KeyValueStore, Over, Prefix, Revision, invalid};
-use aspen_federation::limits::{MAX_ITEMS, MAX_PEERS};
+use aspen_api::{ApiError, Prefix, Revision, invalid};
+use aspen_federation::limits::MAX_PEERS;
 use aspen_federation::{
-    Announcement, Contact, Follow, Invitation, Item, ItemKind, NameCluster, Relay, SetSource,
-    Share, SourceStatus, Unfollow, Unshare, check_name,
+    ConflictList, Follow, FollowPreview, Item, ItemKind, NameCluster, PreviewFollow,
+    PromoteMirrors, Promoted, SetSource, SourceState, SourceStatus, Standing, Unfollow, check_name,
 };
-use aspen_part::Site;
-use aspen_table::{Only, Txn};
+use aspen_table::Only;
+use bytes::Bytes;
 
-use crate::limits::INVITATION_LIFE;
-use crate::link::Link;
-use crate::protocol::{PASS, Welcome, new_secret, sign};
+use crate::link::{Greeting, Link};
+use crate::listing::Kind;
+use crate::losses::Comparison;
+use crate::protocol::{Welcome, conflict, not_found};
 use crate::rows::{
-    self, ADDED, HEARD, Heard, IDENTITY, PERMITS, SHARES, SOURCES, ShareRow, Source, no_source,
+    self, HEARD, Heard, IDENTITY, PERMITS, POSITIONS, Position, SOURCES, Source, no_source,
+    note_addition,
 };
 use crate::service::Federation;
-use crate::{Result, items};
+use crate::shares::check_items;
+use crate::{Result, history};
 
 const DEFAULT_PRIORITY: u32 = 100;
-
-fn conflict(text: String) -> ApiError {
-    ApiError::new(ErrorCode::Conflict, text)
-}
-
-/// Both sides check a share's items, each with the names that they have there.
-fn check_items(site: &Site, items: &[Item], under: &Prefix) -> Result<()> {
-    for prefix in rows::prefixes(items, under)? {
-        if let Some(reserved) = Over::Range(&KeyRange::from(&prefix)).reserved_prefix() {
-            return Err(invalid(format!(
-                "the prefix \"{prefix}\" reaches the keys under {reserved}, which belong to a service of the cluster. Name prefixes such as config/"
-            )));
-        }
-    }
-    if !(1..=MAX_ITEMS).contains(&items.len()) {
-        return Err(invalid(format!(
-            "a share has 1 to {MAX_ITEMS} things: use --keys, --repo, --doc, --plugin or --relay"
-        )));
-    }
-    items
-        .iter()
-        .filter(|it| items::scope_of(it).is_some())
-        .try_for_each(|it| items::row_of(site, it).map(drop))
-}
 
 fn check_priority(priority: Option<u32>) -> Result<()> {
     (priority != Some(0))
@@ -54,145 +33,69 @@ fn check_priority(priority: Option<u32>) -> Result<()> {
         .ok_or_else(|| invalid("priorities begin at 1; local values always win"))
 }
 
-/// Makes concurrent additions conflict.
-async fn note_addition(txn: &Txn) -> Result<()> {
-    let count = txn.get(&ADDED, &Only).await?.unwrap_or(0);
-    txn.set(&ADDED, &Only, &(count + 1));
-    Ok(())
+/// A request to follow that has passed all local checks.
+struct Accepted {
+    name: String,
+    source: Source,
+    /// Its items, with their names here.
+    local_items: Vec<Item>,
+    /// The revision of the row that it replaces; 0 for a new source.
+    replaces: Revision,
 }
 
-impl ShareRow {
-    fn add(&mut self, item: &Item, now: Revision) {
-        if let Some((_, named)) =
-            self.items.iter().zip(&mut self.named).find(|(one, _)| *one == item)
-        {
-            *named = now;
-            return;
-        }
-        self.items.push(item.clone());
-        self.named.push(now);
-        if item.kind == ItemKind::Keys {
-            self.since = now;
-        }
-    }
+#[derive(Clone, Copy)]
+struct Resume {
+    accepts_loss: bool,
+}
+
+/// With the source's code, a client would take the error for one of its own cluster.
+fn cannot_follow(name: &str, error: &ApiError) -> ApiError {
+    conflict(format!("cannot follow {name}: {}", error.message))
 }
 
 impl Federation {
-    pub(crate) async fn share(
+    /// The first contact with a source. Only with `binds` it uses the invitation up.
+    async fn meet_source(&self, accepted: &Accepted, binds: bool) -> Result<(Link, Welcome)> {
+        let standing = Standing {
+            state: SourceState::Connecting,
+            lag_revisions: None,
+            lag_bytes: None,
+            lag_ms: None,
+            conflicts: 0,
+        };
+        let greeting = Greeting {
+            announcement: self.announcement().await?,
+            standing: binds.then_some(standing),
+            receipts: Vec::new(),
+        };
+        let seen = history::seen(&self.site.store, &accepted.name).await?;
+        let opened =
+            Link::open(&self.key().await?, &accepted.source.invitation, seen, &greeting).await;
+        opened.map_err(|error| cannot_follow(&accepted.name, &error))
+    }
+
+    pub(crate) async fn preview(
         self: Arc<Self>,
-        caller: Caller,
-        request: Share,
-    ) -> Result<Invitation> {
-        let this = &*self;
-        let site = &self.site;
-        let Share { with, items, via } = &request;
-        check_name(with)?;
-        self.check_exist(items).await?;
-        let identity = &self.identity().await?;
-        let lineage = &site.lineage(&caller).await?;
-        let update = site.update(caller.request_id, |txn| async move {
-            let mut share = match txn.get(&SHARES, with).await? {
-                Some(share) => share,
-                None => this.new_share(&txn).await?,
+        _: Caller,
+        request: PreviewFollow,
+    ) -> Result<FollowPreview> {
+        self.identity().await?;
+        let accepted = self.accept(&request.follow).await?;
+        // A source that was restored may have forgotten this cluster, and shows its keys only to a follower.
+        let (link, welcome) = self.meet_source(&accepted, accepted.replaces != Revision(0)).await?;
+        let Accepted { name, source, local_items: items, .. } = accepted;
+        link.forget_history();
+        let comparison = Comparison::new(&self.site, &link, (&name, &source), &welcome);
+        let compared = async {
+            let losses = if welcome.has_gone_back {
+                comparison.losses().await?
+            } else {
+                ConflictList::default()
             };
-            items.iter().for_each(|item| share.add(item, txn.revision().unwrap_or_default()));
-            check_items(site, &share.items, &Prefix::ALL)?;
-            (share.via, share.lineage, share.secret) = (
-                via.clone().or(share.via).filter(|it| !it.is_empty()),
-                lineage.clone(),
-                new_secret()?,
-            );
-            share.expires_ms = site.member.wall().0 + INVITATION_LIFE.as_millis() as u64;
-            txn.set(&SHARES, with, &share);
-            let (contact, relay) = this.way(&txn, share.via.as_ref()).await?;
-            let name = identity.name.clone();
-            let key = identity.keypair().entity_id();
-            Ok(Invitation {
-                name,
-                key,
-                contact,
-                relay,
-                share: with.clone(),
-                secret: share.secret,
-                items: share.items,
-            })
-        });
-        update.await
-    }
-
-    /// A mistyped name must not share whatever gets that name later.
-    async fn check_exist(&self, items: &[Item]) -> Result<()> {
-        for item in items {
-            let exists = match item.kind {
-                ItemKind::Keys | ItemKind::Relay => true,
-                ItemKind::Plugin => {
-                    self.announcement().await?.plugins.iter().any(|it| it.name == item.name)
-                }
-                ItemKind::Repo | ItemKind::Document => {
-                    self.site.store.get(items::row_of(&self.site, item)?).await?.item.is_some()
-                }
-            };
-            if !exists {
-                return Err(ApiError::new(
-                    ErrorCode::NotFound,
-                    format!("cannot share {item}: it does not exist"),
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    async fn new_share(&self, txn: &Txn) -> Result<ShareRow> {
-        note_addition(txn).await?;
-        if SHARES.scan().keys(&self.site.store, MAX_PEERS).await?.len() >= MAX_PEERS {
-            return Err(conflict(format!("a cluster has at most {MAX_PEERS} shares")));
-        }
-        let (items, named, since, via, expires_ms, follower, lineage, contact_ms) =
-            Default::default();
-        Ok(ShareRow {
-            items,
-            named,
-            since,
-            via,
-            secret: new_secret()?,
-            expires_ms,
-            follower,
-            lineage,
-            contact_ms,
-            announcement: Announcement::default(),
-        })
-    }
-
-    async fn way(&self, txn: &Txn, via: Option<&String>) -> Result<(Contact, Option<Relay>)> {
-        let Some(via) = via else { return Ok((self.contact().await?, None)) };
-        let (source, heard) =
-            txn.get(&SOURCES, via).await?.zip(txn.get(&HEARD, via).await?).ok_or_else(|| {
-                invalid(format!(
-                    "the relay {via} is no source of this cluster. Use --via or --direct"
-                ))
-            })?;
-        let Invitation { key, relay, items, .. } = source.invitation;
-        if relay.is_some() || !items.iter().any(|item| item.kind == ItemKind::Relay) {
-            return Err(invalid(format!(
-                "{via} does not relay for this cluster: follow an invitation that it has made with --relay and without --via"
-            )));
-        }
-        Ok((heard.contact, Some(Relay { key, pass: sign(&self.key().await?, PASS, &key.0) })))
-    }
-
-    pub(crate) async fn unshare(
-        self: Arc<Self>,
-        caller: Caller,
-        Unshare { with }: Unshare,
-    ) -> Result<Done> {
-        let with = &with;
-        let update = self.site.update(caller.request_id, |txn| async move {
-            let text = format!("nothing is shared with {with:?}. See: aspen federation status");
-            txn.get(&SHARES, with).await?.ok_or(ApiError::new(ErrorCode::NotFound, text))?;
-            txn.delete(&SHARES, with);
-            Ok(Done {})
-        });
-        update.await
+            Ok((comparison.left_out().await?, losses))
+        };
+        let (left_out, losses) = compared.await.map_err(|error| cannot_follow(&name, &error))?;
+        Ok(FollowPreview { name, items, left_out, losses })
     }
 
     pub(crate) async fn follow(
@@ -202,26 +105,21 @@ impl Federation {
     ) -> Result<SourceStatus> {
         let this = &*self;
         let request = &request;
-        let key = self.identity().await?.keypair();
+        self.identity().await?;
         let lineage = &self.site.lineage(&caller).await?;
-        // Before the first contact, which uses the invitation up.
-        self.accept(request).await?;
-        let opened = Link::open(&key, &request.invitation, &self.announcement().await?).await;
-        // With the source's code, a client would take the error for one of its own cluster.
-        let (_, Welcome { contact, announcement }) = opened.map_err(|it| {
-            conflict(format!("cannot follow {}: {}", request.invitation.name, it.message))
-        })?;
-        let heard = &Heard {
-            contact,
-            announcement,
-            contact_ms: self.site.member.wall().0,
-            current_ms: None,
-        };
+        // The checks come before the first contact, which uses the invitation up.
+        let (_, Welcome { contact, announcement, withheld, .. }) =
+            self.meet_source(&self.accept(request).await?, true).await?;
+        let contact_ms = self.site.member.wall().0;
+        let heard = &Heard { contact, announcement, contact_ms, current_ms: None, withheld };
         let transactor = self.site.transactor();
         let name = transactor.run(|txn| async move {
             note_addition(&txn).await?;
-            let (name, source, revision) = this.accept(request).await?;
-            txn.expect(&SOURCES, &name, revision);
+            let Accepted { name, source, replaces, .. } = this.accept(request).await?;
+            if request.accepts_loss {
+                this.forget_history(&txn, &name).await?;
+            }
+            txn.expect(&SOURCES, &name, replaces);
             txn.set(&SOURCES, &name, &source);
             txn.set(&PERMITS, &name, lineage);
             txn.set(&HEARD, &name, heard);
@@ -232,9 +130,8 @@ impl Federation {
             .await
     }
 
-    /// The name and the row of a source, with the revision of the row that it replaces.
-    async fn accept(&self, request: &Follow) -> Result<(String, Source, Revision)> {
-        let Follow { invitation, name, under, priority, forwards } = request.clone();
+    async fn accept(&self, request: &Follow) -> Result<Accepted> {
+        let Follow { invitation, name, under, priority, forwards, .. } = request.clone();
         let all = rows::sources(&self.site.store, None).await?;
         let old = all.iter().find(|it| {
             (it.value.invitation.key, &it.value.invitation.share)
@@ -250,11 +147,8 @@ impl Federation {
             leaving: None,
         };
         let items = &source.invitation.items;
-        check_name(&name).and(check_priority(priority)).and(check_items(
-            &self.site,
-            items,
-            &source.under,
-        ))?;
+        check_name(&name).and(check_priority(priority))?;
+        let local_items = check_items(&self.site, items, &source.under)?;
         let is_alias =
             source.under != Prefix::ALL && items.iter().all(|it| it.kind == ItemKind::Keys);
         if source.invitation.key == self.key().await?.entity_id() && !is_alias {
@@ -262,32 +156,50 @@ impl Federation {
                 "this cluster has made the invitation. Run the command in the other cluster",
             ));
         }
-        let is_narrower = |old: &Source| {
-            old.invitation.items.iter().any(|it| it.kind == ItemKind::Keys && !items.contains(it))
-        };
-        match old {
+        let replaces = match old {
             Some(old) if old.value.leaving.is_some() => {
                 Err(conflict(format!("{} is still being removed; try again", old.key)))
             }
-            Some(old)
-                if old.key != name
-                    || old.value.under != source.under
-                    || is_narrower(&old.value) =>
-            {
+            Some(old) if old.key != name || old.value.under != source.under => {
                 Err(conflict(format!(
-                    "this share is followed as {0}, and its name, its --under and its prefixes must stay. To change them, run \"aspen federation unfollow {0} --delete-keys --yes\" and ask for a new invitation",
+                    "this share is followed as {0}, and its name and its --under must stay. To change them, run \"aspen federation unfollow {0}\" and ask for a new invitation",
                     old.key
                 )))
             }
-            Some(old) => Ok((name, source, old.revision)),
+            Some(old) => Ok(old.revision),
             None if all.iter().any(|it| it.key == name) => {
                 Err(conflict(format!("another source is called {name}. Choose a name with --as")))
             }
             None if all.len() >= MAX_PEERS => {
                 Err(conflict(format!("a cluster has at most {MAX_PEERS} sources")))
             }
-            None => Ok((name, source, Default::default())),
+            None => Ok(Revision(0)),
+        }?;
+        Ok(Accepted { name, source, local_items, replaces })
+    }
+
+    pub(crate) async fn promote(
+        self: Arc<Self>,
+        _: Caller,
+        PromoteMirrors { name }: PromoteMirrors,
+    ) -> Result<Promoted> {
+        let wanted = Item { kind: ItemKind::Repo, name };
+        let kind = Kind::of(&self.site, wanted.kind)?;
+        let mut count = 0;
+        for (name, about) in kind.copies().await? {
+            // A repeated request finds the mirrors promoted, and succeeds again.
+            if wanted.covers(wanted.kind, &name) && (about.source.is_some() || about.is_promoted) {
+                kind.system.promote(&name).await?;
+                count += 1;
+            }
         }
+        if count == 0 {
+            return Err(not_found(format!(
+                "this cluster has no mirror {:?}. Name a repository as \"aspen repo ls\" does, or a prefix such as team/",
+                wanted.name
+            )));
+        }
+        Ok(Promoted { count })
     }
 
     pub(crate) async fn set_source(
@@ -301,7 +213,9 @@ impl Federation {
             source.forwards = set.forwards.unwrap_or(source.forwards);
             source.is_paused = set.is_paused.unwrap_or(source.is_paused);
         };
-        self.change_source(caller, &set.name, set.is_paused == Some(false), &change).await
+        let resumes =
+            (set.is_paused == Some(false)).then_some(Resume { accepts_loss: set.accepts_loss });
+        self.change_source(caller, &set.name, resumes, &change).await
     }
 
     pub(crate) async fn unfollow(
@@ -311,9 +225,9 @@ impl Federation {
     ) -> Result<Done> {
         if self.site.is_quiet().await? {
             let text = "a restored cluster would end the share of its original. Use \"aspen federation pause\", or first \"aspen cluster release\"";
-            return Err(conflict(text.to_owned()));
+            return Err(conflict(text));
         }
-        self.change_source(caller, &request.name, false, &|source| {
+        self.change_source(caller, &request.name, None, &|source| {
             source.leaving = Some(request.should_delete);
         })
         .await
@@ -323,7 +237,7 @@ impl Federation {
         &self,
         caller: Caller,
         name: &String,
-        permits: bool,
+        resumes: Option<Resume>,
         change: &(dyn Fn(&mut Source) + Sync),
     ) -> Result<Done> {
         let lineage = &self.site.lineage(&caller).await?;
@@ -333,8 +247,24 @@ impl Federation {
                 return Err(conflict(format!("{name} is being removed")));
             }
             change(&mut source);
-            if permits {
+            // The task ends with this change, and only it knows how current the copy is.
+            let progress = txn.row(&SOURCES, name)?.and_then(|row| self.progress_of(&row));
+            if let Some(current_ms) = progress.and_then(|it| it.summary().complete_ms)
+                && let Some(heard) = txn.get(&HEARD, name).await?
+            {
+                txn.set(&HEARD, name, &Heard { current_ms: Some(current_ms), ..heard });
+            }
+            if let Some(Resume { accepts_loss }) = resumes {
                 txn.set(&PERMITS, name, lineage);
+                if accepts_loss {
+                    self.forget_history(&txn, name).await?;
+                } else if let Some(position) =
+                    txn.get(&POSITIONS, name).await?.filter(|it| it.skipped > 0)
+                {
+                    // Without its settings, the follower compares all keys, and so tries the skipped ones
+                    // again.
+                    txn.set(&POSITIONS, name, &Position { settings: Bytes::new(), ..position });
+                }
             }
             txn.allow_on_full_disk();
             txn.set(&SOURCES, name, &source);

@@ -7,25 +7,28 @@ use std::collections::BTreeMap;
 
 use aspen_api::kv::{Change, Consistency, Item, ReadChanges, ScanKeys};
 use aspen_api::{ApiError, ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision, invalid};
-use aspen_table::{AnyStore, Only};
+use aspen_blobs::large::Reference;
+use aspen_table::AnyStore;
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::Result;
-use crate::limits::{PAGE_BYTES, PAGE_KEYS, STEP_KEYS, WAIT};
+use crate::limits::{MAX_LARGE_VALUE_BYTES, PAGE_BYTES, PAGE_KEYS, SMALL_BYTES, STEP_KEYS, WAIT};
 use crate::protocol::{Entry, Page, Read, forbidden};
-use crate::rows::{self, MARK, covers};
+use crate::rows::{self, covers, digest};
 
 pub(crate) struct Export<'a> {
     pub(crate) store: &'a AnyStore,
     /// As [`rows::prefixes`] gives them.
     pub(crate) prefixes: &'a [Prefix],
     /// Changes when followers must compare all keys.
-    pub(crate) era: u64,
+    pub(crate) generation: u64,
+    /// The date now.
+    pub(crate) now_ms: u64,
 }
 
-pub(crate) fn other_history() -> ApiError {
-    ApiError::new(ErrorCode::Compacted, "the revision belongs to another history of the source")
+pub(crate) fn other_generation() -> ApiError {
+    ApiError::new(ErrorCode::Compacted, "the revision belongs to another generation of the source")
 }
 
 /// The smallest range that has all prefixes. One read of it sees whole transactions.
@@ -35,45 +38,40 @@ pub(crate) fn span(prefixes: &[Prefix]) -> Result<KeyRange> {
     range(first.as_bytes().to_vec(), last)
 }
 
-fn range(start: Vec<u8>, last: &Prefix) -> Result<KeyRange> {
+pub(crate) fn range(start: Vec<u8>, last: &Prefix) -> Result<KeyRange> {
     let end = KeyRange::from(last).end().map(Bytes::copy_from_slice);
     KeyRange::new(start, end).map_err(|error| invalid(error.to_string()))
 }
 
 impl Export<'_> {
-    async fn generation_at(&self, revision: Revision) -> Result<u64> {
-        let newest = self.store.get(MARK.key(&Only)?).await?;
-        if revision > newest.revision {
-            return Err(other_history());
-        }
-        // Old versions of the mark last minutes, but a follower may return after days. A mark that has not
-        // changed since then needs no history.
-        let is_unchanged = newest.item.is_none_or(|item| item.mod_revision <= revision);
-        let at = if is_unchanged { newest.revision } else { revision };
-        let mark = MARK.get_many(self.store, &[Only], Some(at)).await?.pop().flatten();
-        Ok(self.era ^ mark.map_or(0, |row| row.value))
-    }
-
+    /// The caller adds the page's history.
     pub(crate) async fn read(&self, generation: Option<u64>, read: Read) -> Result<Page> {
-        if let Some((known, revision)) = generation.zip(read.revision())
-            && known != self.generation_at(revision).await?
-        {
-            return Err(other_history());
+        if generation.is_some_and(|known| known != self.generation) {
+            return Err(other_generation());
         }
         match read {
-            Read::List { revision, after } => self.list(revision, after).await,
+            Read::List { has_digests, revision, after } => {
+                self.list(has_digests, revision, after).await
+            }
             Read::Changes { after, waits } => self.changes(after, waits).await,
             Read::Fetch { revision, keys } => {
                 if !keys.iter().all(|key| covers(self.prefixes, key)) {
                     return Err(forbidden("the key is not shared"));
                 }
                 let items = rows::read_first(self.store, &keys, Some(revision)).await?;
-                self.page(keys.into_iter().zip(items).collect(), revision).await
+                let mut page = self.page(keys.into_iter().zip(items).collect(), revision).await?;
+                shorten(&mut page.entries);
+                Ok(page)
             }
         }
     }
 
-    async fn list(&self, mut revision: Option<Revision>, after: Option<Key>) -> Result<Page> {
+    async fn list(
+        &self,
+        has_digests: bool,
+        mut revision: Option<Revision>,
+        after: Option<Key>,
+    ) -> Result<Page> {
         for prefix in self.prefixes {
             let start = match &after {
                 Some(after) if prefix.contains(after) => [after.as_bytes(), &[0]].concat(),
@@ -88,20 +86,26 @@ impl Export<'_> {
             loop {
                 let found = self.store.scan(scan.clone()).await?;
                 revision = Some(found.revision);
-                if let Some(through) = found.entries.last().map(|last| last.key.clone()) {
+                if !found.entries.is_empty() {
                     let items =
                         found.entries.into_iter().map(|it| (it.key, Some(it.item))).collect();
                     let mut page = self.page(items, found.revision).await?;
+                    if has_digests {
+                        let values =
+                            page.entries.iter_mut().filter_map(|entry| entry.value.as_mut());
+                        values.for_each(|value| *value = digest(value));
+                    }
+                    shorten(&mut page.entries);
+                    page.through = page.entries.last().map(|last| last.key.clone());
                     page.entries.retain(|entry| entry.value.is_some());
-                    return Ok(Page { through: Some(through), ..page });
+                    return Ok(page);
                 }
                 // A page of the store may end among deleted keys.
                 let Some(token) = found.continuation_token else { break };
                 scan.continuation_token = Some(token);
             }
         }
-        self.page(Vec::new(), revision.ok_or_else(|| invalid("a list begins with its first page"))?)
-            .await
+        self.page(Vec::new(), revision.ok_or_else(|| invalid("the list has no start"))?).await
     }
 
     async fn changes(&self, mut after: Revision, waits: bool) -> Result<Page> {
@@ -114,17 +118,28 @@ impl Export<'_> {
             let mut found =
                 self.store.changes(ReadChanges { consistency, wait_ms, ..read.clone() }).await?;
             found.changes.retain(|change| covers(self.prefixes, &change.key));
-            after = cut(&mut found.changes).unwrap_or(found.up_to);
-            if !found.changes.is_empty() || wait_ms == 0 {
-                if after < found.revision {
-                    // A follower that catches up after a long copy also needs the origins of that time.
-                    self.store.changes(ReadChanges { should_hold: true, ..read.probe() }).await?;
-                }
-                let last: BTreeMap<_, _> =
-                    found.changes.into_iter().map(|it| (it.key, it.item)).collect();
-                let page = self.page(last.into_iter().collect(), after).await?;
-                return Ok(Page { is_newest: after >= found.revision, ..page });
+            if found.changes.is_empty() && wait_ms > 0 {
+                after = found.up_to;
+                continue;
             }
+            // A follower that waits believes that it is current, so it first hears that it is not.
+            let is_surprise =
+                waits && found.changes.iter().map(change_bytes).sum::<usize>() > SMALL_BYTES;
+            let rest =
+                found.changes.split_off(if is_surprise { 0 } else { page_end(&found.changes) });
+            after = rest.first().map_or(found.up_to, |next| Revision(next.revision.0 - 1));
+            if after < found.revision {
+                // A follower that catches up after a long copy also needs the origins of that time.
+                self.store.changes(ReadChanges { should_hold: true, ..read.probe() }).await?;
+            }
+            let oldest = rest.first().or(found.changes.last());
+            let rest_age_ms = oldest.map(|it| self.now_ms.saturating_sub(it.committed_at_ms));
+            let rest_bytes =
+                (found.up_to >= found.revision).then(|| rest.iter().map(transfer_bytes).sum());
+            let last: BTreeMap<_, _> =
+                found.changes.into_iter().map(|it| (it.key, it.item)).collect();
+            let page = self.page(last.into_iter().collect(), after).await?;
+            return Ok(Page { newest: found.revision, rest_bytes, rest_age_ms, ..page });
         }
     }
 
@@ -141,24 +156,41 @@ impl Export<'_> {
         });
         Ok(Page {
             entries: entries.collect(),
-            generation: self.generation_at(revision).await?,
+            generation: self.generation,
             revision,
-            through: None,
-            is_newest: false,
+            ..Page::default()
         })
     }
 }
 
-/// Drops the revisions that make a page too large for one transaction, but never the first. Returns the last
-/// revision that stays if it has dropped any.
-fn cut(changes: &mut Vec<Change>) -> Option<Revision> {
-    let first = changes.first()?.revision;
+/// Keeps the entries that fit into a page, and at least one.
+fn shorten(entries: &mut Vec<Entry>) {
     let mut bytes = 0;
-    let (_, excess) = changes.iter().enumerate().find(|(count, change)| {
-        bytes += change.key.as_bytes().len() + change.item.as_ref().map_or(0, |it| it.value.len());
-        change.revision > first && (*count >= STEP_KEYS || bytes > PAGE_BYTES)
-    })?;
-    let excess = excess.revision;
-    changes.retain(|change| change.revision < excess);
-    Some(Revision(excess.0 - 1))
+    let excess = entries.iter().position(|entry| {
+        bytes += entry.bytes();
+        bytes > PAGE_BYTES
+    });
+    entries.truncate(excess.map_or(usize::MAX, |count| count.max(1)));
+}
+
+fn change_bytes(change: &Change) -> usize {
+    change.key.as_bytes().len() + change.item.as_ref().map_or(0, |it| it.value.len())
+}
+
+/// The same with the blob of a large value.
+fn transfer_bytes(change: &Change) -> u64 {
+    let blob = change.item.as_ref().and_then(|it| Reference::of(&it.value));
+    change_bytes(change) as u64 + blob.map_or(0, |it| it.bytes.min(MAX_LARGE_VALUE_BYTES))
+}
+
+/// The number of changes that fit into one transaction. They are whole revisions, and at least the first.
+fn page_end(changes: &[Change]) -> usize {
+    let mut bytes = 0;
+    let excess = changes.iter().enumerate().find(|(count, change)| {
+        bytes += change_bytes(change);
+        change.revision > changes[0].revision && (*count >= STEP_KEYS || bytes > PAGE_BYTES)
+    });
+    excess.map_or(changes.len(), |(_, excess)| {
+        changes.partition_point(|it| it.revision < excess.revision)
+    })
 }

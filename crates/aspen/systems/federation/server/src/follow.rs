@@ -6,34 +6,38 @@ use std::sync::Arc;
 
 use aspen_api::kv::{Consistency, ReadChanges};
 use aspen_api::team::{self, TeamName};
-use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Revision};
-use aspen_blobs::Hold;
-use aspen_blobs::large::Reference;
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Revision};
 use aspen_federation::{Item, ItemKind};
-use aspen_part::{Site, SourceId, has_ended};
-use aspen_table::{AnyStore, Only};
+use aspen_part::{Site, has_ended};
+use aspen_table::Txn;
 use net_types::lock;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::keys::{Keys, Remote};
-use crate::limits::{DIAL_TIME, FIRST_RETRY, PAGE_KEYS, SAVE_INTERVAL, STEP_KEYS, WAIT};
-use crate::link::Link;
+use crate::download::Downloader;
+use crate::keys::Keys;
+use crate::limits::{
+    CONTACT_INTERVAL, DIAL_TIME, FIRST_RETRY, PAGE_KEYS, RECEIPT_INTERVAL, STOPPED_RETRY, WAIT,
+};
+use crate::link::{Greeting, Link};
+use crate::listing::{KINDS, Kind};
+use crate::losses::Comparison;
 use crate::mirror::Mirror;
 use crate::progress::Progress;
-use crate::protocol::{Entry, Page, Question, Read, Welcome, random, unavailable};
+use crate::protocol::{Question, Welcome, unavailable};
+use crate::remote::Linked;
 use crate::rows::{
-    self, CLAIMS, CONFLICTS, HEARD, Heard, IDENTITY, Identity, MARK, PERMITS, POSITIONS, SOURCES,
-    SourceRow,
+    self, AWAITED, CLAIMS, CONFLICTS, HEARD, Heard, PERMITS, POSITIONS, SEEN, SOURCES, Source,
+    SourceRow, of_kind,
 };
 use crate::service::Federation;
-use crate::{Result, files, items, serve};
+use crate::{Result, history, items, serve};
 
 /// Follows all sources. The task of a source starts again when its row changes.
 pub(crate) async fn all(federation: Arc<Federation>) {
     let store = &federation.site.store;
-    while mark_history(store).await.is_err() {
+    while history::begin_term(&federation.site).await.is_err() {
         sleep(FIRST_RETRY).await;
     }
     // A set ends its task when it is dropped.
@@ -66,15 +70,6 @@ pub(crate) async fn all(federation: Arc<Federation>) {
     }
 }
 
-/// Writes [`MARK`], unless the cluster has never used the federation.
-async fn mark_history(store: &AnyStore) -> Result<()> {
-    if IDENTITY.get(store, &Only).await?.is_some() {
-        let mark = u64::from_le_bytes(random()?.as_chunks().0[0]);
-        store.write(vec![MARK.set(&Only, &mark)?]).await?;
-    }
-    Ok(())
-}
-
 struct Follower {
     federation: Arc<Federation>,
     site: Site,
@@ -86,9 +81,6 @@ struct Follower {
 
 impl Follower {
     async fn run(self) {
-        if let Ok(Some(heard)) = HEARD.get(&self.site.store, &self.source.key).await {
-            self.progress.continue_from(heard.value.contact_ms);
-        }
         let mut pause = FIRST_RETRY;
         loop {
             let done = match self.source.value.leaving {
@@ -117,27 +109,37 @@ impl Follower {
         } else if let Some(heard) = HEARD.get(&self.site.store, &self.source.key).await? {
             invitation.contact = heard.value.contact;
         }
-        Link::open(&key, &invitation, &self.federation.announcement().await?).await
+        let seen = history::seen(&self.site.store, &self.source.key).await?;
+        Link::open(&key, &invitation, seen, &self.greeting().await?).await
+    }
+
+    async fn greeting(&self) -> Result<Greeting> {
+        let standing = self.federation.status_of(self.source.clone()).await?.standing;
+        Ok(Greeting {
+            announcement: self.federation.announcement().await?,
+            standing: Some(standing),
+            receipts: self.progress.receipts(),
+        })
     }
 
     async fn follow(&self) -> Result<()> {
         self.check_permit().await?;
         let (link, welcome) = self.connect().await?;
+        if welcome.has_gone_back {
+            return self.stop(&link, &welcome).await;
+        }
+        self.narrow(&welcome.items).await?;
         let link = Arc::new(link);
-        let of_kind = |kind| {
-            Vec::from_iter(link.invitation.items.iter().filter(|it| it.kind == kind).cloned())
-        };
-        let served =
-            of_kind(ItemKind::Relay).first().map(|_| serve::start(&self.federation, link.node()));
+        let relays = of_kind(&link.invitation.items, ItemKind::Relay);
+        let served = relays.first().map(|_| serve::start(&self.federation, link.node()));
         let _served = served.transpose().map_err(unavailable)?;
-        self.progress.set_link(&link);
-        let keys = self.follow_keys(Linked {
-            site: &self.site,
-            link: &link,
-            items: of_kind(ItemKind::Keys),
-        });
-        let id = SourceId { name: &self.source.key, since: self.source.created.0 };
-        let following_items = items::follow(&self.site, &link, id, &self.progress);
+        let downloader = Downloader {
+            federation: self.federation.clone(),
+            link: link.clone(),
+            source: self.source.key.clone(),
+        };
+        let keys = self.follow_keys(Linked { downloader: &downloader, progress: &self.progress });
+        let following_items = items::follow(&downloader, &self.source, &self.progress);
         // As a team, a source cannot fill the disks.
         let team = self
             .site
@@ -149,18 +151,77 @@ impl Follower {
             .map(drop)
     }
 
+    /// Applies nothing from a source that has gone back in time, unless this cluster would lose nothing.
+    async fn stop(&self, link: &Link, welcome: &Welcome) -> Result<()> {
+        let name = &self.source.key;
+        link.forget_history();
+        let comparison = Comparison::new(&self.site, link, (name, &self.source.value), welcome);
+        let losses = tokio::select! {
+            losses = comparison.losses() => losses?,
+            silent = link.silence() => return silent,
+        };
+        if losses.conflicts.is_empty() {
+            let txn = self.site.transactor().begin();
+            self.federation.forget_history(&txn, name).await?;
+            return self.restart_with(txn, &self.source.value).await;
+        }
+        if self.progress.stop(name, losses) {
+            tracing::warn!(
+                source = name,
+                "the source has gone back in time, and this cluster no longer follows it. See: aspen federation conflicts"
+            );
+        }
+        // The source hears of it too. Its operator may send the lost data again, so the comparison is repeated.
+        let reported = async { tokio::try_join!(self.report(link), link.silence()).map(drop) };
+        timeout(STOPPED_RETRY, reported)
+            .await
+            .unwrap_or(Err(unavailable("it has gone back in time")))
+    }
+
+    async fn report(&self, link: &Link) -> Result<()> {
+        loop {
+            link.hello(&self.greeting().await?).await?;
+            sleep(WAIT).await;
+        }
+    }
+
+    /// Stops following what the share has lost. To get it back, an operator follows a new invitation.
+    async fn narrow(&self, shared: &[Item]) -> Result<()> {
+        let mut source = self.source.value.clone();
+        source.invitation.items.retain(|item| shared.contains(item));
+        if source == self.source.value {
+            return Ok(());
+        }
+        self.restart_with(self.site.transactor().begin(), &source).await
+    }
+
+    /// Writes the source's row, so that a new task replaces this one. It returns only after a failure.
+    async fn restart_with(&self, txn: Txn, source: &Source) -> Result<()> {
+        txn.expect(&SOURCES, &self.source.key, self.source.revision);
+        txn.allow_on_full_disk();
+        txn.set(&SOURCES, &self.source.key, source);
+        if txn.commit().await? {
+            std::future::pending().await
+        } else {
+            Err(unavailable("the settings have changed"))
+        }
+    }
+
     async fn follow_keys(&self, remote: Linked<'_>) -> Result<()> {
         let mut ranks = self.ranks.clone();
-        let report = &|state| self.progress.set_keys(state);
-        while !remote.items.is_empty() {
+        loop {
             ranks.mark_unchanged();
-            let mirror = Mirror::open(&self.site.store, &self.source).await?;
+            // Without prefixes too, since it releases the keys of the prefixes that the share has lost.
+            let mut mirror = Mirror::open(&self.site.store, &self.source).await?;
+            if mirror.prefixes.is_empty() {
+                return Ok(());
+            }
+            mirror.complete_ms = self.progress.keys_complete_ms();
             tokio::select! {
-                failed = Keys { remote: &remote, mirror, report }.run() => failed?,
+                failed = Keys::new(&remote, mirror).run() => failed?,
                 Ok(()) = ranks.changed() => {}
             }
         }
-        Ok(())
     }
 
     async fn check_permit(&self) -> Result<()> {
@@ -192,38 +253,45 @@ impl Follower {
         }
     }
 
-    /// Keeps the source's members and its announcement current.
+    /// Keeps the source's members and its announcement current, and tells it what has arrived.
     async fn greet(&self, link: &Arc<Link>, mut welcome: Welcome) -> Result<()> {
+        let mut sent = Vec::new();
         loop {
+            self.progress.set_link(link, welcome.newest);
             self.note(&welcome).await?;
-            sleep(WAIT).await;
-            welcome = link.hello(&self.federation.announcement().await?).await?;
-            self.progress.set_link(link);
+            let due = Instant::now() + WAIT;
+            sleep(RECEIPT_INTERVAL).await;
+            while self.progress.receipts() == sent && Instant::now() < due {
+                sleep(RECEIPT_INTERVAL).await;
+            }
+            let greeting = self.greeting().await?;
+            welcome = link.hello(&greeting).await?;
+            sent = greeting.receipts;
+            if welcome.has_gone_back {
+                return Err(unavailable("it has gone back in time"));
+            }
+            self.narrow(&welcome.items).await?;
         }
     }
 
-    async fn note(&self, Welcome { contact, announcement }: &Welcome) -> Result<()> {
+    async fn note(&self, Welcome { contact, announcement, withheld, .. }: &Welcome) -> Result<()> {
         let txn = self.site.transactor().begin();
         let name = &self.source.key;
-        let (Some(old), now) = (txn.get(&HEARD, name).await?, self.site.member.wall().0) else {
-            return Ok(());
+        let Some(old) = txn.get(&HEARD, name).await? else { return Ok(()) };
+        let new = Heard {
+            contact: contact.clone(),
+            announcement: announcement.clone(),
+            contact_ms: self.site.member.wall().0,
+            current_ms: self.progress.summary().complete_ms.or(old.current_ms),
+            withheld: withheld.clone(),
         };
-        let current_ms = self.progress.read(|it| it.current_ms).or(old.current_ms);
-        let is_same = (&old.contact, &old.announcement, old.current_ms.is_some())
-            == (contact, announcement, current_ms.is_some());
-        if !is_same || now.abs_diff(old.contact_ms) > SAVE_INTERVAL.as_millis() as u64 {
+        let is_same = (&old.contact, &old.announcement, &old.withheld, old.current_ms.is_some())
+            == (contact, announcement, withheld, new.current_ms.is_some());
+        if !is_same || new.contact_ms.abs_diff(old.contact_ms) > CONTACT_INTERVAL.as_millis() as u64
+        {
             txn.expect(&SOURCES, name, self.source.revision);
             txn.allow_on_full_disk();
-            txn.set(
-                &HEARD,
-                name,
-                &Heard {
-                    contact: contact.clone(),
-                    announcement: announcement.clone(),
-                    contact_ms: now,
-                    current_ms,
-                },
-            );
+            txn.set(&HEARD, name, &new);
             txn.commit().await?;
         }
         Ok(())
@@ -236,27 +304,31 @@ impl Follower {
         if !matches!(timeout(DIAL_TIME, tell).await, Ok(Ok(_))) {
             tracing::info!(source = name, "the source has not confirmed the end of its share");
         }
+        self.federation.partials.clear(name);
         let mut mirror = Mirror::open(store, &self.source).await?;
         let mut claims = CLAIMS.scan().under(name).limit(PAGE_KEYS);
         while should_delete && let Some(keys) = claims.next_keys(store).await? {
-            let gone: Vec<_> =
-                keys.into_iter().map(|(_, key)| Entry { key, value: None }).collect();
-            mirror.apply(&gone, STEP_KEYS, |_| ()).await?;
+            mirror.remove(keys.into_iter().map(|(_, key)| key)).await?;
         }
         CLAIMS.scan().under(name).clear(store).await?;
         CONFLICTS.scan().under(name).clear(store).await?;
+        AWAITED.scan().under(name).clear(store).await?;
+        for kind in KINDS {
+            let kind = Kind::of(&self.site, kind)?;
+            for (copy, _) in
+                kind.copies().await?.iter().filter(|(_, it)| it.source.as_ref() == Some(name))
+            {
+                kind.system.promote(copy).await?;
+            }
+        }
         let transactor = self.site.transactor();
         let removed = transactor.run(|txn| async move {
             txn.expect(&SOURCES, name, self.source.revision);
             txn.allow_on_full_disk();
-            // The kept keys are local now, without a change that this cluster's followers could read.
-            if let Some(identity) = txn.get(&IDENTITY, &Only).await?.filter(|_| !should_delete) {
-                txn.set(
-                    &IDENTITY,
-                    &Only,
-                    &Identity { unfollowed: identity.unfollowed + 1, ..identity },
-                );
+            if !should_delete {
+                rows::begin_generation(&txn).await?;
             }
+            txn.delete(&SEEN, name);
             txn.delete(&POSITIONS, name);
             txn.delete(&PERMITS, name);
             txn.delete(&HEARD, name);
@@ -264,26 +336,5 @@ impl Follower {
             Ok::<_, ApiError>(())
         });
         removed.await
-    }
-}
-
-struct Linked<'l> {
-    site: &'l Site,
-    link: &'l Link,
-    items: Vec<Item>,
-}
-
-impl Remote for Linked<'_> {
-    async fn read(&self, generation: Option<u64>, read: Read) -> Result<Page> {
-        self.link.ask(Question::Keys { items: self.items.clone(), generation, read }).await
-    }
-
-    async fn copy_blob(
-        &self,
-        key: &Key,
-        revision: Revision,
-        blob: Reference,
-    ) -> Result<Option<Hold>> {
-        files::copy_blob(self.site, self.link, (key.clone(), revision), blob).await
     }
 }

@@ -1,154 +1,306 @@
-//! Replicates the repositories and documents of one source, through [`Shareable`].
+//! Replicates the repositories and documents of one source, through [`aspen_part::Shareable`].
 //!
-//! A copy describes its own state, so no cursor is stored. A failing item does not block the others.
+//! A copy describes its own state, so no cursor is stored. A large or failing item does not block the others.
+//!
+//! Invariant: only items that the accepted invitation covers are copied.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
 
-use aspen_api::kv::ReadChanges;
-use aspen_api::{Key, KeyValueStore, Revision, Scope, invalid};
-use aspen_federation::{Item, ItemKind, SourceState};
-use aspen_part::{Shareable, Site, SourceId};
-use futures_util::StreamExt;
+use aspen_api::{ApiError, ErrorCode};
+use aspen_federation::{Item, ItemKind};
+use aspen_part::Attachment;
+use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::Instant;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use net_types::lock;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
-use crate::files::Scratch;
-use crate::limits::{ITEM_RETRY, WAIT};
+use crate::Result;
+use crate::catalog::{Catalog, Copied};
+use crate::download::{Downloaded, Downloader, Meter};
+use crate::limits::{MAX_ATTACHMENT_COPIES, WAIT};
 use crate::link::Link;
-use crate::progress::{Outcome, Progress};
-use crate::protocol::{Question, Versions, forbidden};
-use crate::rows::ShareRow;
-use crate::{Result, rows};
+use crate::listing::Kind;
+use crate::progress::Progress;
+use crate::protocol::{
+    Listed, Listing, Point, Question, ReadItems, Wanted, forbidden, unavailable,
+};
+use crate::rows::{self, SEEN, SOURCES, SourceRow};
 
-pub(crate) fn scope_of(item: &Item) -> Option<Scope> {
-    match item.kind {
-        ItemKind::Repo => Some(Scope::Repos),
-        ItemKind::Document => Some(Scope::Documents),
-        ItemKind::Keys | ItemKind::Plugin | ItemKind::Relay => None,
-    }
+/// What becomes of an item of the source.
+pub(crate) enum Verdict {
+    /// It is copied to this local name.
+    Copy(String),
+    /// This cluster has it already, gets it on another way, or has removed it for good.
+    Skip,
+    /// It is left out for this reason.
+    LeftOut(String),
 }
 
-pub(crate) fn kind_of(site: &Site, item: &Item) -> Result<Arc<dyn Shareable>> {
-    let kind = scope_of(item).and_then(|scope| site.shareables.get(scope));
-    kind.ok_or_else(|| invalid(format!("this node cannot copy {item}")))
-}
-
-pub(crate) fn row_of(site: &Site, item: &Item) -> Result<Key> {
-    kind_of(site, item)?.row(&item.name)
-}
-
-/// With a share, a thing is absent if it has only the name of a shared thing.
-pub(crate) async fn versions(
-    site: &Site,
-    items: &[Item],
-    share: Option<&ShareRow>,
-) -> Result<Versions> {
-    let keys = items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?;
-    let mut found = Vec::new();
-    while found.len() < keys.len() {
-        found.extend(rows::read_first(&site.store, &keys[found.len()..], None).await?);
-    }
-    let is_shared = |item, created| {
-        share.is_none_or(|it| {
-            it.items.iter().zip(&it.named).any(|(one, at)| one == item && created <= *at)
-        })
-    };
-    let revisions = found.into_iter().zip(items).map(|(row, item)| {
-        row.filter(|it| is_shared(item, it.create_revision)).map(|it| it.mod_revision)
-    });
-    Ok(Versions { revisions: revisions.collect() })
-}
-
-/// At the source: the versions of things, once they differ from `known` or the wait is over.
-pub(crate) async fn next_versions(
-    site: &Site,
-    share: &ShareRow,
-    items: &[Item],
-    known: &Versions,
-) -> Result<Versions> {
-    let keys = items.iter().map(|item| row_of(site, item)).collect::<Result<Vec<_>>>()?;
-    let first = keys.first().ok_or_else(|| invalid("nothing is named"))?;
-    let from = Revision(site.store.get(first.clone()).await?.revision.0 + 1);
-    let now = versions(site, items, Some(share)).await?;
-    if now != *known {
-        return Ok(now);
-    }
-    let mut waits = FuturesUnordered::new();
-    for key in &keys {
-        waits.push(site.store.changes(ReadChanges {
-            wait_ms: WAIT.as_millis() as u64,
-            ..ReadChanges::since(key, from)
-        }));
-    }
-    waits.next().await.transpose()?;
-    versions(site, items, Some(share)).await
-}
-
-/// The last attempt to copy a thing.
-#[derive(Clone)]
-struct Attempt {
-    remote: Option<Revision>,
-    local: Option<Revision>,
-    failed_at: Option<Instant>,
-}
-
-impl Attempt {
-    fn is_due(&self, remote: Option<Revision>, local: Option<Revision>) -> bool {
-        match self.failed_at {
-            Some(at) => at.elapsed() > ITEM_RETRY,
-            // A local change can end a conflict, or empty the copy.
-            None => (remote, local) != (self.remote, self.local),
+/// Decides by the ids of the two items, so that unrelated items with one name never mix.
+pub(crate) async fn judge(
+    kind: &Kind<'_>,
+    source: &str,
+    under: &str,
+    listed: &Listed,
+) -> Result<Verdict> {
+    let name = match kind.system.local_name(under, &listed.name) {
+        Ok(name) => name,
+        Err(error) => {
+            return Ok(Verdict::LeftOut(format!("it has no valid name here: {}", error.message)));
         }
+    };
+    let local = kind.about(&name).await?;
+    if let Some(id) =
+        listed.id.as_ref().filter(|_| local.as_ref().is_none_or(|it| it.id != listed.id))
+        && kind.system.was_removed(&name, id).await?
+    {
+        let why = format!("{name} was compacted or replaced here. Remove the old one at {source}");
+        return Ok(local.map_or(Verdict::Skip, |_| Verdict::LeftOut(why)));
+    }
+    let Some(local) = local else { return Ok(Verdict::Copy(name)) };
+    let is_own = local.source.as_deref() == Some(source);
+    let why = if local.id != listed.id && is_own {
+        format!("the source has replaced it, and {name} here is the old one")
+    } else if local.id != listed.id && !kind.system.is_mirrored() {
+        format!(
+            "the name is taken: {name} here is unrelated, or the source has compacted it. \"aspen doc fork\" \
+             keeps its edits"
+        )
+    } else if local.id != listed.id {
+        format!("the name is taken: {name} here is unrelated")
+    } else if local.digest.is_some() && local.digest == listed.digest {
+        return Ok(Verdict::Skip);
+    } else if is_own || !kind.system.is_mirrored() {
+        return Ok(Verdict::Copy(name));
+    } else if listed.is_mirror && !local.is_promoted {
+        return Ok(Verdict::Skip);
+    } else if let Some(other) = &local.source {
+        format!("{name} here is a mirror of {other}")
+    } else {
+        format!("{name} is writable here too, and is no mirror")
+    };
+    Ok(Verdict::LeftOut(format!("{why}. To get the source's, remove it here")))
+}
+
+/// Asks for items of one kind, and checks that the source keeps to the names.
+pub(crate) async fn list(link: &Link, items: &[Item], read: ReadItems) -> Result<Listing> {
+    let after = match &read {
+        ReadItems::List { after } => after.clone(),
+        ReadItems::Changes { .. } => None,
+    };
+    let listing: Listing = link.ask(Question::Items { items: items.to_vec(), read }).await?;
+    let is_valid = |listed: &Listed| {
+        items.iter().any(|item| item.covers(item.kind, &listed.name))
+            && after.as_ref().is_none_or(|after| listed.name > *after)
+    };
+    match listing.items.iter().find(|listed| !is_valid(listed)) {
+        Some(other) => {
+            Err(forbidden(format!("the source lists {:?}, which it was not asked for", other.name)))
+        }
+        None => Ok(listing),
     }
 }
 
-/// At the follower: copies things until the link fails.
+/// Copies items until the link fails.
 pub(crate) async fn follow(
-    site: &Site,
-    link: &Link,
-    source: SourceId<'_>,
+    downloader: &Downloader,
+    source: &SourceRow,
     progress: &Progress,
 ) -> Result<()> {
-    let items: Vec<_> =
-        link.invitation.items.iter().filter(|item| scope_of(item).is_some()).cloned().collect();
-    if items.is_empty() {
-        return Ok(());
-    }
-    let mut known = Versions { revisions: Vec::new() };
-    let mut attempts = vec![None::<Attempt>; items.len()];
-    loop {
-        known = link.ask(Question::Versions { items: items.clone(), known }).await?;
-        if known.revisions.len() != items.len() {
-            return Err(forbidden("the source answers about other things than it was asked for"));
-        }
-        let here = versions(site, &items, None).await?.revisions;
-        for (position, item) in items.iter().enumerate() {
-            let remote = known.revisions[position];
-            let local = here[position];
-            if attempts[position].as_ref().is_some_and(|last| !last.is_due(remote, local)) {
-                continue;
-            }
-            if attempts[position].as_ref().is_none_or(|last| last.remote != remote) {
-                progress.set_items(SourceState::CatchingUp);
-            }
-            let outcome = match (remote, local) {
-                (Some(_), _) => copy(site, link, source, item).await,
-                (None, Some(_)) => {
-                    Ok(vec!["the source has removed it, and the copy stays".to_owned()])
-                }
-                (None, None) => Ok(Vec::new()),
-            };
-            attempts[position] =
-                Some(Attempt { remote, local, failed_at: outcome.is_err().then(Instant::now) });
-            progress.set_outcome(item, outcome);
-        }
-        progress.set_items(SourceState::Current);
-    }
+    let run = async |kind: ItemKind, catalog| {
+        let kind = Kind::of(&downloader.federation.site, kind)?;
+        let items = Items { downloader, source, progress, kind, catalog, changed: Notify::new() };
+        tokio::try_join!(items.watch_local(), items.watch_source(), items.copy_all()).map(drop)
+    };
+    try_join_all(progress.catalogs.iter().map(|(kind, catalog)| run(*kind, catalog)))
+        .await
+        .map(drop)
 }
 
-async fn copy(site: &Site, link: &Link, source: SourceId<'_>, item: &Item) -> Outcome {
-    let kind = kind_of(site, item)?;
-    let export = Question::Export { item: item.clone(), summary: kind.summary(&item.name).await? };
-    let file = Scratch::download(site, link, export, kind.max_export_bytes()).await?;
-    kind.import(&item.name, source, file.path()).await
+/// The items of one kind.
+struct Items<'a> {
+    downloader: &'a Downloader,
+    source: &'a SourceRow,
+    progress: &'a Progress,
+    kind: Kind<'a>,
+    catalog: &'a Mutex<Catalog>,
+    /// Tells that the catalog may have new work.
+    changed: Notify,
+}
+
+impl Items<'_> {
+    async fn watch_source(&self) -> Result<()> {
+        let link = &self.downloader.link;
+        let items = rows::of_kind(&link.invitation.items, self.kind.kind);
+        loop {
+            let read = lock(self.catalog).next_read();
+            let is_list = matches!(read, ReadItems::List { .. });
+            let listing = match list(link, &items, read).await {
+                Err(error) if error.code == ErrorCode::Compacted && !is_list => {
+                    lock(self.catalog).start_over();
+                    continue;
+                }
+                listing => listing?,
+            };
+            let newest = listing.newest;
+            link.saw(listing.point);
+            lock(self.catalog).note(listing, self.progress.now_ms())?;
+            self.progress.heard(newest);
+            self.changed.notify_one();
+        }
+    }
+
+    /// A local removal empties a copy, or frees a name.
+    async fn watch_local(&self) -> Result<()> {
+        let store = &self.downloader.federation.site.store;
+        let under = self.source.value.under_text();
+        loop {
+            let reviewed = lock(self.catalog).reviewed;
+            let Some(after) = reviewed else {
+                let now = rows::newest(store).await?;
+                let mut catalog = lock(self.catalog);
+                catalog.reviewed = Some(now);
+                catalog.copy_again(|_| true);
+                self.changed.notify_one();
+                continue;
+            };
+            let found = match self.kind.changes(after, WAIT.as_millis() as u64).await {
+                Err(error) if error.code == ErrorCode::Compacted => None,
+                found => Some(found?),
+            };
+            let removed =
+                found.iter().flat_map(|it| &it.changes).filter(|change| change.item.is_none());
+            let removed: BTreeSet<_> = removed.map(|change| self.kind.name(&change.key)).collect();
+            let mut catalog = lock(self.catalog);
+            catalog.reviewed = found.map(|it| it.up_to);
+            if !removed.is_empty() {
+                let local = |name: &str| self.kind.system.local_name(&under, name);
+                catalog.copy_again(|name| local(name).is_ok_and(|it| removed.contains(&it)));
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    async fn copy_all(&self) -> Result<()> {
+        let mut copies = FuturesUnordered::new();
+        let start = || lock(self.catalog).start(self.progress.now_ms());
+        loop {
+            while let Some((listed, meter)) = start() {
+                copies.push(async move { (self.copy(&listed, &meter).await, listed.name) });
+            }
+            tokio::select! {
+                Some((outcome, name)) = copies.next() => {
+                    lock(self.catalog).finish(&name, outcome, self.progress.now_ms());
+                }
+                () = self.changed.notified() => {}
+                // A failed item may be due again.
+                () = sleep(WAIT) => {}
+            }
+        }
+    }
+
+    async fn copy(&self, listed: &Listed, meter: &Meter) -> Result<Copied> {
+        let system = &self.kind.system;
+        let name =
+            match judge(&self.kind, &self.source.key, &self.source.value.under_text(), listed)
+                .await?
+            {
+                Verdict::Copy(name) => name,
+                Verdict::Skip => return Ok(Copied::Through(listed.revision)),
+                Verdict::LeftOut(why) => return Ok(Copied::LeftOut(why)),
+            };
+        let item = Item { kind: self.kind.kind, name: listed.name.clone() };
+        let wanted = Wanted::Export { item: item.clone(), summary: system.summary(&name).await? };
+        let export = match self.downloader.get(wanted, system.max_export_bytes(), meter).await {
+            Err(error) if error.code == ErrorCode::NotFound => return Ok(Copied::Removed),
+            export => export?,
+        };
+        let revision = export.ticket.revision;
+        let imported = match system.prepare(&name, &self.source.key, export.scratch.path()).await {
+            Ok(attachments) => {
+                // After a failure here, the next attempt finds the export again.
+                let lost = self.attach_all(&item, &name, attachments, &export, meter).await?;
+                self.import(&name, &export).await.map(|()| lost)
+            }
+            Err(error) => Err(error),
+        };
+        export.forget();
+        match imported {
+            Ok(0) => Ok(Copied::Through(revision)),
+            Ok(lost) => Ok(Copied::LeftOut(format!(
+                "the source has lost {lost} of its LFS objects; the rest is here"
+            ))),
+            Err(error) if error.code == ErrorCode::Conflict => Ok(Copied::LeftOut(error.message)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the number of attachments that the source has lost.
+    async fn attach_all(
+        &self,
+        item: &Item,
+        name: &str,
+        attachments: Vec<Attachment>,
+        export: &Downloaded,
+        meter: &Meter,
+    ) -> Result<u64> {
+        let bytes =
+            attachments.iter().fold(export.ticket.bytes, |sum, it| sum.saturating_add(it.bytes));
+        meter.expected.store(bytes, Relaxed);
+        let copies: Vec<_> =
+            attachments.into_iter().map(|it| self.attach(item, name, it, meter)).collect();
+        let copies = stream::iter(copies).buffer_unordered(MAX_ATTACHMENT_COPIES);
+        copies.try_fold(0, |lost, is_lost| std::future::ready(Ok(lost + u64::from(is_lost)))).await
+    }
+
+    /// Returns whether the source has lost the attachment.
+    #[net_task::boxed]
+    async fn attach(
+        &self,
+        item: &Item,
+        name: &str,
+        attachment: Attachment,
+        meter: &Meter,
+    ) -> Result<bool> {
+        let wanted = Wanted::Attachment { item: item.clone(), id: attachment.id.clone() };
+        let file = match self.downloader.get(wanted, attachment.bytes, meter).await {
+            Err(error) if error.code == ErrorCode::NotFound => return Ok(true),
+            file => file?,
+        };
+        let system = &self.kind.system;
+        let stored = system
+            .import_attachment(name, &self.source.key, &attachment.id, file.scratch.path())
+            .await;
+        file.forget();
+        stored.map(|()| false)
+    }
+
+    async fn import(&self, name: &str, export: &Downloaded) -> Result<()> {
+        if self.kind.system.is_mirrored() {
+            self.note_seen(export.ticket.point).await?;
+        }
+        self.kind.system.import(name, &self.source.key, export.scratch.path()).await
+    }
+
+    /// Stores the state of the source that a mirror is about to show.
+    async fn note_seen(&self, point: Point) -> Result<()> {
+        let name = &self.source.key;
+        self.downloader.link.saw(point);
+        let transactor = self.downloader.federation.site.transactor();
+        let noted = transactor.run(|txn| async move {
+            txn.get(&SOURCES, name).await?;
+            if txn.written(&SOURCES, name) != Some(self.source.revision) {
+                return Err(unavailable("the settings have changed"));
+            }
+            if txn.get(&SEEN, name).await?.is_none_or(|old| old.revision < point.revision) {
+                txn.set(&SEEN, name, &point);
+            }
+            Ok::<_, ApiError>(())
+        });
+        noted.await
+    }
 }

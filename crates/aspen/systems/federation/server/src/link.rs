@@ -4,12 +4,12 @@
 //! has no session with this cluster's mesh.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use aspen_api::codec::Wire;
-use aspen_api::{ApiError, ErrorCode, invalid};
-use aspen_federation::{Announcement, Contact, Invitation, Relay};
+use aspen_api::{ApiError, ErrorCode, SecretText, invalid};
+use aspen_federation::{Announcement, Contact, Invitation, Relay, Standing};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -18,14 +18,18 @@ use net_node::{
     RpcStream,
 };
 use net_types::limits::MAX_UNARY_BODY_BYTES;
+use net_types::lock;
 use tokio::time::{sleep, timeout};
 
 use crate::Result;
-use crate::limits::{ANSWER_TIME, CHUNK_WINDOW, DIAL_STAGGER, DIAL_TIME, MAX_LINK_BYTES};
-use crate::protocol::{
-    ANSWER, Envelope, METHOD, Meeting, Part, Question, SERVICE, SESSION, Transcript, Welcome,
-    forbidden, printable, random, sign, unavailable, verify,
+use crate::limits::{
+    ANSWER_TIME, CHUNK_WINDOW, DIAL_STAGGER, DIAL_TIME, MAX_LINK_BYTES, WELCOME_TIME,
 };
+use crate::protocol::{
+    ANSWER, Envelope, METHOD, Meeting, Part, Point, Question, SERVICE, SESSION, Transcript,
+    Welcome, forbidden, printable, random, sign, unavailable, verify,
+};
+use crate::receipts::Receipt;
 
 /// A node that speaks for this cluster. It ends when it is dropped.
 struct Socket {
@@ -51,6 +55,16 @@ pub(crate) struct Link {
     member: NodeId,
     /// The node that answers for the source.
     peer: NodeId,
+    /// See [`Envelope::seen`].
+    seen: Mutex<Option<Point>>,
+}
+
+/// What a follower tells its source about itself.
+pub(crate) struct Greeting {
+    pub(crate) announcement: Announcement,
+    /// Absent in a preview.
+    pub(crate) standing: Option<Standing>,
+    pub(crate) receipts: Vec<Receipt>,
 }
 
 /// An answer that arrives. Its chunks count only once it has ended without an error.
@@ -124,7 +138,8 @@ impl Link {
     pub(crate) async fn open(
         key: &EntityKeypair,
         invitation: &Invitation,
-        own: &Announcement,
+        seen: Option<Point>,
+        own: &Greeting,
     ) -> Result<(Self, Welcome)> {
         let socket = Arc::new(bind(key, &invitation.contact)?);
         let members = &invitation.contact.members;
@@ -136,10 +151,11 @@ impl Link {
                 invitation: invitation.clone(),
                 member: id,
                 peer: id,
+                seen: Mutex::new(seen),
             };
             attempts.push(async move {
                 sleep(DIAL_STAGGER * position).await;
-                timeout(DIAL_TIME, link.dial(member, own)).await.ok().flatten()
+                timeout(WELCOME_TIME, link.dial(member, own)).await.ok().flatten()
             });
         }
         let addrs: Vec<_> =
@@ -159,12 +175,8 @@ impl Link {
     }
 
     /// `None` without a session.
-    async fn dial(
-        mut self,
-        member: &PeerAddr,
-        own: &Announcement,
-    ) -> Option<Result<(Self, Welcome)>> {
-        self.node().connect(member).await.ok()?;
+    async fn dial(mut self, member: &PeerAddr, own: &Greeting) -> Option<Result<(Self, Welcome)>> {
+        timeout(DIAL_TIME, self.node().connect(member)).await.ok()?.ok()?;
         if let Some(relay) = &self.invitation.relay {
             let entity_id = match self.meet(relay).await {
                 Ok(meeting) => meeting.session,
@@ -190,14 +202,28 @@ impl Link {
     }
 
     /// Exchanges announcements, and renews the way through a relay.
-    pub(crate) async fn hello(&self, own: &Announcement) -> Result<Welcome> {
-        let hello =
-            Question::Hello { secret: self.invitation.secret.clone(), announcement: own.clone() };
+    pub(crate) async fn hello(&self, own: &Greeting) -> Result<Welcome> {
+        let hello = Question::Hello {
+            standing: own.standing,
+            receipts: own.receipts.clone(),
+            announcement: own.announcement.clone(),
+        };
         let mut welcome: Welcome = self.ask(hello).await?;
         if let Some(relay) = &self.invitation.relay {
             welcome.contact = self.meet(relay).await?.contact;
         }
         Ok(welcome)
+    }
+
+    /// Notes a state of the source. Call it before data of that state is applied.
+    pub(crate) fn saw(&self, point: Point) {
+        let mut seen = lock(&self.seen);
+        *seen = seen.filter(|old| old.revision > point.revision).or(Some(point));
+    }
+
+    /// Lets a source that has gone back in time answer, so that its data can be compared.
+    pub(crate) fn forget_history(&self) {
+        *lock(&self.seen) = None;
     }
 
     pub(crate) fn node(&self) -> &MeshNode {
@@ -222,8 +248,24 @@ impl Link {
         let Socket { node, cluster, proof, letters } = &*self.socket;
         let share = self.invitation.share.clone();
         let number = letters.fetch_add(1, Ordering::Relaxed);
-        let letter = Envelope { cluster: *cluster, proof: proof.clone(), share, number, question }
-            .to_bytes();
+        // A relay must not learn the secret.
+        let is_meeting = matches!(question, Question::Meet { .. });
+        let secret = if is_meeting {
+            SecretText::new(String::new())
+        } else {
+            self.invitation.secret.clone()
+        };
+        let seen = *lock(&self.seen);
+        let letter = Envelope {
+            cluster: *cluster,
+            proof: proof.clone(),
+            share,
+            secret,
+            number,
+            seen,
+            question,
+        }
+        .to_bytes();
         let parts =
             node.client(SERVICE).at(to).window(CHUNK_WINDOW).server_stream(METHOD, &letter).await;
         Ok(Answer { parts: parts.map_err(cut_off)?, transcript: Transcript::of(&letter), signer })

@@ -6,21 +6,25 @@
 //! position and the source's settings, so neither a local write nor a former leader can fall between a decision
 //! and its effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{
     Change, ChangeKind, Compare, CompareTarget, Relation, Transact, WriteOperation,
 };
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Prefix, Revision};
-use aspen_table::AnyStore;
+use aspen_blobs::large::Reference;
+use aspen_table::{AnyStore, Transactor};
 use bytes::Bytes;
 
 use crate::Result;
-use crate::limits::MAX_OWN_REVISIONS;
+use crate::limits::{
+    MAX_AWAITED_VALUES, MAX_LARGE_VALUE_BYTES, MAX_OWN_REVISIONS, PAGE_KEYS, STEP_KEYS,
+};
 use crate::protocol::{Entry, unavailable};
 use crate::rows::{
-    self, CLAIMS, CONFLICTS, Claim, POSITIONS, Position, SOURCES, SourceRow, digest,
+    self, AWAITED, Awaited, CLAIMS, CONFLICTS, Claim, POSITIONS, Position, SOURCES, SourceRow,
+    digest,
 };
 
 pub(crate) struct Mirror {
@@ -31,6 +35,10 @@ pub(crate) struct Mirror {
     /// The sources that lose a key to it.
     weaker: Vec<SourceRow>,
     pub(crate) position: Position,
+    /// The rows of the large values that have yet to arrive.
+    pub(crate) awaited: BTreeMap<Key, Awaited>,
+    /// This cluster has all changes that the source made before this date, except for awaited values.
+    pub(crate) complete_ms: Option<u64>,
     /// The revision of the position's row.
     saved: Revision,
     /// Revisions of its own transactions, whose changes need no review.
@@ -82,16 +90,20 @@ impl Mirror {
         });
         let row = POSITIONS.get(store, &source.key).await?;
         let (position, saved) = row.map(|row| (row.value, row.revision)).unwrap_or_default();
+        let awaited = AWAITED.scan().under(&source.key).all(store).await?.complete()?;
         let mut mirror = Self {
             store: store.clone(),
             source: source.clone(),
             prefixes,
             weaker,
             position,
+            awaited: awaited.into_iter().map(|row| (row.key.1, row.value)).collect(),
+            complete_ms: None,
             saved,
             own: BTreeSet::new(),
         };
         if mirror.position.settings != mirror.settings()? {
+            mirror.release_unshared().await?;
             mirror.start_over().await?;
         }
         Ok(mirror)
@@ -101,8 +113,7 @@ impl Mirror {
     fn settings(&self) -> Result<Bytes> {
         let mut all = Vec::new();
         self.prefixes.iter().for_each(|prefix| prefix.put(&mut all));
-        let overlap =
-            |a: &Prefix, b: &Prefix| a.as_bytes().iter().zip(b.as_bytes()).all(|(a, b)| a == b);
+        let overlap = |a: &Prefix, b: &Prefix| rows::overlap(a.as_bytes(), b.as_bytes());
         for other in &self.weaker {
             let theirs = other.value.local_prefixes()?;
             if theirs.iter().any(|a| self.prefixes.iter().any(|b| overlap(a, b))) {
@@ -112,16 +123,68 @@ impl Mirror {
         Ok(digest(&all))
     }
 
+    /// Makes the keys local whose prefix the share has lost. They keep their values.
+    async fn release_unshared(&mut self) -> Result<()> {
+        let mut claims = CLAIMS.scan().under(&self.source.key).limit(PAGE_KEYS);
+        let mut keys: Vec<_> = self.awaited.keys().cloned().collect();
+        let mut has_released = false;
+        loop {
+            keys.retain(|key| !rows::covers(&self.prefixes, key));
+            has_released |= !keys.is_empty();
+            self.remove(keys).await?;
+            let Some(page) = claims.next_keys(&self.store).await? else { break };
+            keys = page.into_iter().map(|(_, key)| key).collect();
+        }
+        if has_released {
+            let transactor = Transactor::new(self.store.clone());
+            transactor.run(|txn| async move { rows::begin_generation(&txn).await }).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies that the source lacks some keys.
+    pub(crate) async fn remove(&mut self, keys: impl IntoIterator<Item = Key>) -> Result<()> {
+        let gone: Vec<_> = keys.into_iter().map(|key| Entry { key, value: None }).collect();
+        self.apply(&gone, STEP_KEYS, |_| ()).await.map(drop)
+    }
+
+    /// Whether each key needs the source's value, which has a digest.
+    pub(crate) async fn differs(&self, keys: &[Key], digests: Vec<Bytes>) -> Result<Vec<bool>> {
+        let all = self.look(keys).await?.into_iter().zip(keys).zip(digests);
+        let differs = all.map(|((local, key), digest)| {
+            !local.is_settled(Some(&local.claim_for(digest))) || self.awaited.contains_key(key)
+        });
+        Ok(differs.collect())
+    }
+
+    /// Sets an awaited key, whose blob this cluster has now.
+    pub(crate) async fn set_arrived(&mut self, key: Key, reference: Bytes) -> Result<()> {
+        let entry = [Entry { key, value: Some(reference) }];
+        while !self.try_apply(&entry, self.position.clone(), true).await? {}
+        Ok(())
+    }
+
+    /// Gives up an awaited value that the source has lost.
+    pub(crate) async fn skip(&mut self, key: Key) -> Result<()> {
+        let writes = vec![AWAITED.delete(&(self.source.key.clone(), key.clone()))?];
+        let position = Position { skipped: self.position.skipped + 1, ..self.position.clone() };
+        self.commit(Vec::new(), writes, position).await?;
+        self.awaited.remove(&key);
+        Ok(())
+    }
+
     /// Begins a comparison of all keys. It changes only the keys that differ.
     pub(crate) async fn start_over(&mut self) -> Result<()> {
         let reviewed = self.store.get(POSITIONS.key(&self.source.key)?).await?.revision;
-        let Position { keys, conflicts, split, .. } = self.position;
+        let Position { keys, conflicts, split, seen, .. } = self.position;
         self.position = Position {
             settings: self.settings()?,
             reviewed,
             keys,
             conflicts,
             split,
+            seen,
+            compares: keys > 0,
             ..Position::default()
         };
         Ok(())
@@ -194,7 +257,7 @@ impl Mirror {
             if rest.is_empty() {
                 advance(&mut position);
             }
-            match self.try_apply(part, position).await {
+            match self.try_apply(part, position, false).await {
                 Ok(true) if rest.is_empty() => return Ok(most >= all),
                 Ok(true) => entries = rest,
                 // A local write has come first. Its key is local now, and is not compared again.
@@ -207,32 +270,88 @@ impl Mirror {
         }
     }
 
-    async fn try_apply(&mut self, entries: &[Entry], mut position: Position) -> Result<bool> {
+    /// A large value is only noted as awaited, unless `has_blobs`.
+    async fn try_apply(
+        &mut self,
+        entries: &[Entry],
+        mut position: Position,
+        has_blobs: bool,
+    ) -> Result<bool> {
         let keys: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
         let mut compares = Vec::new();
         let mut writes = Vec::new();
+        let mut awaited = Vec::new();
         for (Entry { key, value }, local) in entries.iter().zip(self.look(&keys).await?) {
+            let row = (self.source.key.clone(), key.clone());
             let wanted = value.as_deref().map(|value| local.claim_for(digest(value)));
-            if local.is_settled(wanted.as_ref()) {
+            let is_settled = local.is_settled(wanted.as_ref());
+            let write = self.write_for(key, value.as_ref(), local.holder).filter(|_| !is_settled);
+            let blob =
+                value.as_deref().and_then(Reference::of).filter(|_| write.is_some() && !has_blobs);
+            let wait = blob.and_then(|blob| self.wait_for(key, blob, &mut position));
+            if wait.as_ref() != self.awaited.get(key) {
+                writes.push(
+                    wait.as_ref()
+                        .map_or_else(|| AWAITED.delete(&row), |it| AWAITED.set(&row, it))?,
+                );
+                awaited.push((key.clone(), wait));
+            }
+            if is_settled || blob.is_some() {
                 continue;
             }
-            let write = match (value, local.holder) {
-                (Some(value), Holder::Weaker | Holder::Own) => {
-                    Some(WriteOperation::set(key.clone(), value.clone()))
-                }
-                (None, Holder::Own) => Some(WriteOperation::Delete { key: key.clone() }),
-                (Some(_), Holder::Stronger) | (None, Holder::Weaker | Holder::Stronger) => None,
-            };
             compares.extend(write.is_some().then(|| unchanged(key.clone(), local.revision)));
             writes.extend(write);
-            let row = (self.source.key.clone(), key.clone());
             change_claim(&row, [local.claim, wanted], &mut position, &mut writes)?;
         }
-        if writes.is_empty() {
+        if writes.is_empty() && position.skipped == self.position.skipped {
             self.position = position;
             return Ok(true);
         }
-        self.commit(compares, writes, position).await
+        if !self.commit(compares, writes, position).await? {
+            return Ok(false);
+        }
+        for (key, wait) in awaited {
+            self.awaited.remove(&key);
+            self.awaited.extend(wait.map(|wait| (key, wait)));
+        }
+        Ok(true)
+    }
+
+    fn write_for(
+        &self,
+        key: &Key,
+        value: Option<&Bytes>,
+        holder: Holder,
+    ) -> Option<WriteOperation> {
+        match (value, holder) {
+            (Some(value), Holder::Weaker | Holder::Own) => {
+                Some(WriteOperation::set(key.clone(), value.clone()))
+            }
+            (None, Holder::Own) if rows::covers(&self.prefixes, key) => {
+                Some(WriteOperation::Delete { key: key.clone() })
+            }
+            (Some(_), Holder::Stronger) | (None, _) => None,
+        }
+    }
+
+    /// The row with which a key waits for a blob. `None` if the value is skipped.
+    fn wait_for(&self, key: &Key, blob: Reference, position: &mut Position) -> Option<Awaited> {
+        let reference = blob.to_value();
+        let old = self.awaited.get(key);
+        if blob.bytes > MAX_LARGE_VALUE_BYTES
+            || old.is_none() && self.awaited.len() >= MAX_AWAITED_VALUES
+        {
+            tracing::warn!(
+                source = self.source.key,
+                ?key,
+                "a large value is too large, or one of too many"
+            );
+            position.skipped += 1;
+            return None;
+        }
+        let now = (self.position.revision.unwrap_or_default(), self.complete_ms);
+        let (after, since_ms) = old.map_or(now, |old| (old.after, old.since_ms));
+        Some(Awaited { reference, after, since_ms })
     }
 
     /// Stores a position that has moved without a change of keys.

@@ -6,8 +6,8 @@
 use aspen_api::codec::Wire;
 use aspen_api::limits::{MAX_BATCH_OPERATIONS, MAX_CHANGES, MAX_VALUE_BYTES};
 use aspen_api::{ApiError, ErrorCode, Key, Revision, SecretText, choice, record};
-use aspen_federation::limits::{MAX_ITEMS, MAX_NAME_BYTES};
-use aspen_federation::{Announcement, Contact, Item};
+use aspen_federation::limits::{MAX_ITEM_BYTES, MAX_ITEMS, MAX_LINE_BYTES, MAX_NAME_BYTES};
+use aspen_federation::{Announcement, Contact, Item, Standing};
 use aspen_part::MAX_SUMMARY_BYTES;
 use aspen_plugin_api::requests::CallPlugin;
 use bytes::Bytes;
@@ -15,7 +15,8 @@ use net_node::{EntityId, EntityKeypair};
 use rand_core::{OsRng, RngCore};
 
 use crate::Result;
-use crate::limits::CHUNK_BYTES;
+use crate::limits::{CHUNK_BYTES, PAGE_ITEMS, SMALL_BYTES};
+use crate::receipts::{MAX_RECEIPTS, Receipt};
 
 /// The service of the mesh that answers other clusters. It checks its callers, so guests may reach it.
 pub const SERVICE: &str = "aspen.federation";
@@ -37,10 +38,23 @@ record! {
         pub proof: Bytes [64],
         /// The share's name at the source.
         pub share: String [MAX_NAME_BYTES],
+        /// The invitation's secret.
+        pub secret: SecretText,
         /// Differs for each letter of a session.
         pub number: u64,
+        /// The newest state of the source that the follower knows. A source with another past sends no data.
+        pub seen: Option<Point>,
         /// The question.
         pub question: Question,
+    }
+
+    /// A state of a source.
+    #[derive(Copy, Default)]
+    pub struct Point {
+        /// Differs between two pasts of a cluster that have the same revision.
+        pub history: u64,
+        /// The revision.
+        pub revision: Revision,
     }
 
     /// The answer to [`Question::Hello`].
@@ -49,6 +63,14 @@ record! {
         pub contact: Contact,
         /// What it has.
         pub announcement: Announcement,
+        /// What it shares now.
+        pub items: Vec<Item> [MAX_ITEMS],
+        /// The prefixes under which it does not pass on keys of a third cluster.
+        pub withheld: Vec<Item> [MAX_ITEMS],
+        /// Its newest revision.
+        pub newest: Revision,
+        /// Whether its past lacks [`Envelope::seen`].
+        pub has_gone_back: bool,
     }
 
     /// The answer to [`Question::Meet`].
@@ -70,32 +92,132 @@ record! {
     }
 
     /// The answer to [`Question::Keys`].
+    #[derive(Default)]
     pub struct Page {
         /// In the order of their keys.
         pub entries: Vec<Entry> [MAX_CHANGES],
-        /// The source's history.
+        /// Changes when followers must compare all keys.
         pub generation: u64,
+        /// The [`Point::history`] of the revision.
+        pub history: u64,
         /// The revision that the entries show.
         pub revision: Revision,
         /// For a list, the key up to which it is complete; absent at its end.
         pub through: Option<Key>,
-        /// For changes, whether the source has no later ones.
-        pub is_newest: bool,
+        /// For changes, the source's newest revision.
+        pub newest: Revision,
+        /// The size of the later changes, if the source has read them all.
+        pub rest_bytes: Option<u64>,
+        /// No later change is older than this.
+        pub rest_age_ms: Option<u64>,
     }
 
-    /// The answer to [`Question::Versions`].
-    pub struct Versions {
-        /// The revision of the last change of each thing; absent without the thing.
-        pub revisions: Vec<Option<Revision>> [MAX_ITEMS],
+    /// A repository or a document of the source: see [`aspen_part::About`].
+    pub struct Listed {
+        /// Its name.
+        pub name: String [MAX_ITEM_BYTES],
+        /// The revision of its last change.
+        pub revision: Revision,
+        /// Absent if it was removed.
+        pub id: Option<Bytes> [32],
+        /// Whether the source only mirrors it.
+        pub is_mirror: bool,
+        /// Equal in copies with equal content.
+        pub digest: Option<Bytes> [32],
+        /// Its size.
+        pub bytes: u64,
+    }
+
+    /// The answer to [`Question::Items`].
+    pub struct Listing {
+        /// The items.
+        pub items: Vec<Listed> [MAX_CHANGES],
+        /// The items show this state, or a later one.
+        pub point: Point,
+        /// The source's newest revision.
+        pub newest: Revision,
+        /// For a list, whether it continues after its last item.
+        pub has_more: bool,
+    }
+
+    /// A name that an import can overwrite, such as a branch.
+    pub struct Ref {
+        /// The name.
+        pub name: String [MAX_LINE_BYTES],
+        /// Its value.
+        pub value: String [MAX_LINE_BYTES],
+    }
+
+    /// The answer to [`Question::Refs`].
+    pub struct Refs {
+        /// The next refs, by name; empty at the end.
+        pub refs: Vec<Ref> [PAGE_ITEMS],
+    }
+
+    /// The answer to [`Question::Open`].
+    pub struct Ticket {
+        /// The BLAKE3 hash of the file.
+        pub hash: Bytes [32],
+        /// Its size.
+        pub bytes: u64,
+        /// Its first bytes. A small file needs no further question.
+        pub start: Bytes [SMALL_BYTES],
+        /// The file has all changes up to this revision.
+        pub revision: Revision,
+        /// It has no changes after this state.
+        pub point: Point,
     }
 }
 
 choice! {
+    /// What a follower reads of the repositories or the documents.
+    pub enum ReadItems {
+        /// A page of all items, at the newest revision.
+        List {
+            /// The end of the page before.
+            after: Option<String> [MAX_ITEM_BYTES],
+        } = 1,
+        /// The items that have changed.
+        Changes {
+            /// The last known revision.
+            after: Revision,
+            /// Whether to wait for a change.
+            waits: bool,
+        } = 2,
+    }
+
+    /// A file that a follower needs.
+    pub enum Wanted {
+        /// A value that is stored as a blob. `CONFLICT` if the key has another value now.
+        LargeValue {
+            /// The key.
+            key: Key,
+            /// The reference that the key holds.
+            reference: Bytes [MAX_ITEM_BYTES],
+        } = 1,
+        /// What the copy of a repository or a document lacks.
+        Export {
+            /// The item, by its whole name.
+            item: Item,
+            /// Describes the copy.
+            summary: Bytes [MAX_SUMMARY_BYTES],
+        } = 2,
+        /// An attachment, such as an LFS object.
+        Attachment {
+            /// The item that has it.
+            item: Item,
+            /// Its id.
+            id: String [MAX_NAME_BYTES],
+        } = 3,
+    }
+
     /// What a follower reads of the keys.
     pub enum Read {
         /// A page of all keys.
         List {
-            /// Absent for the first page, which reads the newest.
+            /// Whether each value is replaced by its digest.
+            has_digests: bool,
+            /// Absent for the newest.
             revision: Option<Revision>,
             /// The end of the page before.
             after: Option<Key>,
@@ -118,44 +240,48 @@ choice! {
 
     /// What one cluster asks another.
     pub enum Question {
-        /// Exchanges announcements, and binds an unused share to the sender.
+        /// Exchanges announcements.
         Hello {
-            /// The invitation's secret.
-            secret: SecretText,
+            /// How far the follower is. It binds an unused share to the sender; a preview has none.
+            standing: Option<Standing>,
+            /// What has arrived.
+            receipts: Vec<Receipt> [MAX_RECEIPTS],
             /// What the follower has.
             announcement: Announcement,
         } = 1,
         /// Ends the share.
         Leave {} = 2,
-        /// Reads keys. `COMPACTED` if the revision is no longer kept, or belongs to another history.
+        /// Reads keys. `COMPACTED` if the revision is no longer kept, or belongs to another generation.
         Keys {
             /// The prefixes.
             items: Vec<Item> [MAX_ITEMS],
-            /// The history of the revision in `read`, if it has one.
+            /// The generation of the revision in `read`, if it has one.
             generation: Option<u64>,
             /// The keys to read.
             read: Read,
         } = 3,
-        /// Reads a value that is stored as a blob.
-        LargeValue {
-            /// The key.
-            key: Key,
-            /// The revision to read.
-            revision: Revision,
+        /// Prepares a file. `NOT_FOUND` only if no later attempt can find it.
+        Open {
+            /// The file.
+            wanted: Wanted,
         } = 4,
-        /// Waits until one of some things has changed.
-        Versions {
-            /// The things.
+        /// Lists items of one kind. `COMPACTED` if the revision is no longer kept.
+        Items {
+            /// Their names and prefixes.
             items: Vec<Item> [MAX_ITEMS],
-            /// The last answer.
-            known: Versions,
+            /// The items to read.
+            read: ReadItems,
         } = 5,
-        /// Reads what a copy of a thing lacks.
-        Export {
-            /// The thing.
-            item: Item,
-            /// Describes the copy.
-            summary: Bytes [MAX_SUMMARY_BYTES],
+        /// Reads a range of a prepared file. `NOT_FOUND` if the member no longer has the file.
+        Range {
+            /// The file's [`Wanted::label`].
+            label: Bytes [32],
+            /// Its hash.
+            hash: Bytes [32],
+            /// The start of the range.
+            offset: u64,
+            /// The length of the range. With 0, the member deletes the file.
+            bytes: u64,
         } = 6,
         /// Calls a plugin.
         Call {
@@ -169,6 +295,13 @@ choice! {
             /// Its signature of this cluster's key.
             pass: Bytes [64],
         } = 8,
+        /// Lists the refs of an item.
+        Refs {
+            /// The item, by its whole name.
+            item: Item,
+            /// The end of the page before, or empty.
+            after: String [MAX_LINE_BYTES],
+        } = 9,
     }
 
     /// One message of an answer.
@@ -195,6 +328,37 @@ impl Read {
             Self::List { revision, .. } => revision,
             Self::Changes { after: revision, .. } | Self::Fetch { revision, .. } => Some(revision),
         }
+    }
+}
+
+impl Page {
+    pub(crate) fn point(&self) -> Point {
+        Point { history: self.history, revision: self.revision }
+    }
+
+    /// For changes, whether the source has no later ones.
+    pub(crate) fn is_newest(&self) -> bool {
+        self.revision >= self.newest
+    }
+}
+
+impl Entry {
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.as_bytes().len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl Wanted {
+    /// Names the key, the item or the attachment. Each side keeps one file for a label, so a newer file
+    /// replaces an abandoned one.
+    pub(crate) fn label(&self) -> Bytes {
+        let mut bare = self.clone();
+        if let Self::LargeValue { reference: detail, .. } | Self::Export { summary: detail, .. } =
+            &mut bare
+        {
+            detail.clear();
+        }
+        crate::rows::digest(&bare.to_bytes())
     }
 }
 
@@ -232,6 +396,14 @@ pub(crate) fn verify(
 
 pub(crate) fn forbidden(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::Forbidden, text)
+}
+
+pub(crate) fn conflict(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::Conflict, text)
+}
+
+pub(crate) fn not_found(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::NotFound, text)
 }
 
 pub(crate) fn unavailable(why: impl ToString) -> ApiError {

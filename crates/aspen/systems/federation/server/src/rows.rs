@@ -8,13 +8,16 @@ use aspen_api::limits::MAX_BATCH_OPERATIONS;
 use aspen_api::{
     ApiError, ErrorCode, Key, KeyValueStore, Lineage, Prefix, Revision, SecretText, invalid, record,
 };
-use aspen_federation::limits::{MAX_ITEMS, MAX_NAME_BYTES};
-use aspen_federation::{Announcement, Contact, Invitation, Item, ItemKind};
-use aspen_table::{AnyStore, AnyTable, Column, Only, Row, Table};
+use aspen_federation::limits::{MAX_ITEM_BYTES, MAX_ITEMS, MAX_NAME_BYTES};
+use aspen_federation::{Announcement, Contact, Invitation, Item, ItemKind, Standing};
+use aspen_table::{AnyStore, AnyTable, Column, Only, Row, Table, Txn};
 use bytes::Bytes;
 use net_node::{EntityId, EntityKeypair};
 
 use crate::Result;
+use crate::limits::MAX_TERMS;
+use crate::protocol::Point;
+use crate::receipts::{MAX_RECEIPTS, Receipt};
 
 record! {
     /// This cluster, as others know it.
@@ -31,8 +34,6 @@ record! {
     pub struct ShareRow {
         /// The shared things.
         pub items: Vec<Item> [MAX_ITEMS],
-        /// The revision at which each was last named. A thing that was created later only has the same name.
-        pub named: Vec<Revision> [MAX_ITEMS],
         /// The revision at which its last prefix was added.
         pub since: Revision,
         /// The source of this cluster that relays to it.
@@ -49,13 +50,17 @@ record! {
         pub contact_ms: Option<u64>,
         /// That announcement.
         pub announcement: Announcement,
+        /// How far the follower was then.
+        pub standing: Option<Standing>,
+        /// What had arrived there.
+        pub receipts: Vec<Receipt> [MAX_RECEIPTS],
     }
 
     /// An operator's settings for one source.
     pub struct Source {
         /// The accepted invitation.
         pub invitation: Invitation,
-        /// The text before each of its keys here.
+        /// The text before the names of its keys, repositories and documents here.
         pub under: Prefix,
         /// The lower number wins a key, and then the first name.
         pub priority: u32,
@@ -75,8 +80,10 @@ record! {
         pub announcement: Announcement,
         /// The date of its last answer.
         pub contact_ms: u64,
-        /// The last date at which this cluster had everything.
+        /// This cluster has all changes that the source made before this date.
         pub current_ms: Option<u64>,
+        /// The prefixes under which it does not pass on keys of a third cluster.
+        pub withheld: Vec<Item> [MAX_ITEMS],
     }
 
     /// How far the keys of a source are applied. It is written with them.
@@ -84,12 +91,18 @@ record! {
     pub struct Position {
         /// A hash of the prefixes and priorities under which the keys were applied.
         pub settings: Bytes [16],
-        /// The source's history that `revision` belongs to.
+        /// The source's generation that `revision` belongs to.
         pub generation: u64,
         /// The source's revision; absent before the first page of a copy.
         pub revision: Option<Revision>,
         /// During a copy, the source's key up to which it is done.
         pub copied_through: Option<Key>,
+        /// Whether the copy asks for digests first, because most keys are here already.
+        pub compares: bool,
+        /// Whether the copy has missed changes of the keys behind it, and so needs another pass.
+        pub must_repeat: bool,
+        /// The newest state of the source that keys here may show.
+        pub seen: Option<Point>,
         /// Local changes up to this revision were compared with the claims.
         pub reviewed: Revision,
         /// The number of claims.
@@ -102,6 +115,32 @@ record! {
         pub split: u64,
     }
 
+    /// A large value that has yet to arrive. Its key keeps the old value meanwhile.
+    pub struct Awaited {
+        /// The reference that the key will hold.
+        pub reference: Bytes [MAX_ITEM_BYTES],
+        /// The source's last revision at which the key was current.
+        pub after: Revision,
+        /// The date of that, if it is known.
+        pub since_ms: Option<u64>,
+    }
+
+    /// The time in which one member led.
+    pub struct Term {
+        /// A random number.
+        pub mark: u64,
+        /// Its first revision.
+        pub from: Revision,
+    }
+
+    /// The last leaders of this cluster.
+    pub struct Terms {
+        /// Oldest first.
+        pub earlier: Vec<Term> [MAX_TERMS],
+        /// The mark of the newest term, which begins at the revision of this row.
+        pub mark: u64,
+    }
+
     /// Says that a source has a key.
     pub struct Claim {
         /// The [`digest`] of its value.
@@ -111,7 +150,7 @@ record! {
     }
 }
 
-/// Each write of it makes followers compare all keys. So does a restore.
+/// Each write of it makes followers compare all keys.
 pub(crate) const IDENTITY: Table<Only, Identity> =
     Table::new("federation_identity", "_sys:federation/identity");
 /// Each new share or source writes it, since a transaction does not compare a scan.
@@ -147,7 +186,14 @@ pub(crate) const PERMITS: Table<String, Lineage> =
         .credentials("followed cluster", |name, lineage| (name.clone(), lineage));
 /// A random number from each leader. It tells histories apart that have the same revisions, as after the return
 /// of an old data folder.
-pub(crate) const MARK: Table<Only, u64> = Table::new("federation_mark", "_sys:federation/mark");
+pub(crate) const TERMS: Table<Only, Terms> =
+    Table::new("federation_terms", "_sys:federation/terms");
+/// The newest state of each source that its mirrors here may show.
+pub(crate) const SEEN: Table<String, Point> =
+    Table::new("federation_seen", "_sys:federation/seen/{}");
+/// By source and local key.
+pub(crate) const AWAITED: Table<(String, Key), Awaited> =
+    Table::new("federation_awaited", "_sys:federation/awaited/{}/{}");
 pub(crate) const HEARD: Table<String, Heard> =
     Table::<String, Heard>::new("federation_contacts", "_sys:federation/heard/{}")
         .key_columns(1)
@@ -171,7 +217,8 @@ pub(crate) const CLAIMS: Table<(String, Key), Claim> =
 pub(crate) const CONFLICTS: Table<(String, Key), Bytes> =
     Table::raw("federation_conflicts", "_sys:federation/conflict/{}/{}");
 pub(crate) const TABLES: &[&dyn AnyTable] = &[
-    &IDENTITY, &ADDED, &SHARES, &SOURCES, &PERMITS, &MARK, &HEARD, &POSITIONS, &CLAIMS, &CONFLICTS,
+    &IDENTITY, &ADDED, &SHARES, &SOURCES, &PERMITS, &TERMS, &SEEN, &AWAITED, &HEARD, &POSITIONS,
+    &CLAIMS, &CONFLICTS,
 ];
 
 pub(crate) type SourceRow = Row<String, Source>;
@@ -186,7 +233,33 @@ impl Identity {
     }
 }
 
+/// Makes this cluster's followers compare all keys. Call it when followed keys become local, since that is no
+/// change that they could read.
+pub(crate) async fn begin_generation(txn: &Txn) -> Result<()> {
+    if let Some(identity) = txn.get(&IDENTITY, &Only).await? {
+        txn.set(&IDENTITY, &Only, &Identity { unfollowed: identity.unfollowed + 1, ..identity });
+    }
+    Ok(())
+}
+
+/// Makes concurrent additions of shares or sources conflict.
+pub(crate) async fn note_addition(txn: &Txn) -> Result<()> {
+    let count = txn.get(&ADDED, &Only).await?.unwrap_or(0);
+    txn.set(&ADDED, &Only, &(count + 1));
+    Ok(())
+}
+
+/// The newest revision of the store.
+pub(crate) async fn newest(store: &AnyStore) -> Result<Revision> {
+    Ok(store.get(ADDED.key(&Only)?).await?.revision)
+}
+
 impl Source {
+    /// The text before the names of its repositories and documents here.
+    pub(crate) fn under_text(&self) -> String {
+        String::from_utf8_lossy(self.under.as_bytes()).into_owned()
+    }
+
     /// The prefixes of its keys here.
     pub(crate) fn local_prefixes(&self) -> Result<Vec<Prefix>> {
         prefixes(&self.invitation.items, &self.under)
@@ -201,6 +274,15 @@ pub(crate) fn prefixes(items: &[Item], under: &Prefix) -> Result<Vec<Prefix>> {
     all.sort();
     all.dedup_by(|later, earlier| later.as_bytes().starts_with(earlier.as_bytes()));
     Ok(all)
+}
+
+pub(crate) fn of_kind(items: &[Item], kind: ItemKind) -> Vec<Item> {
+    items.iter().filter(|item| item.kind == kind).cloned().collect()
+}
+
+/// Whether some key has both prefixes.
+pub(crate) fn overlap(a: &[u8], b: &[u8]) -> bool {
+    a.starts_with(b) || b.starts_with(a)
 }
 
 pub(crate) fn covers(prefixes: &[Prefix], key: &Key) -> bool {

@@ -1,14 +1,15 @@
 //! Answers other clusters, at any member.
 //!
-//! Invariants: only `Meet` is answered without a share that is bound to the sender; the share is read before
-//! the work, and again before its result leaves; a restored cluster answers nothing until it is released.
+//! Invariants: only `Meet` is answered without a share; an unused invitation shows only the names of its
+//! repositories and documents; the share is read before the work, and again before its result leaves; a
+//! restored cluster answers nothing until it is released.
 
 use std::sync::Arc;
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::Consistency;
 use aspen_api::{ApiError, ErrorCode, Prefix};
-use aspen_federation::{Announcement, Item, ItemKind};
+use aspen_federation::{Announcement, Item, ItemKind, SourceState, Standing};
 use aspen_part::{QUIET, has_ended};
 use aspen_table::Only;
 use bytes::Bytes;
@@ -18,16 +19,20 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use crate::export::{Export, other_history};
-use crate::files::{self, Scratch};
-use crate::limits::{CHUNK_BYTES, MAX_CALLS, MAX_QUESTION_BYTES, MAX_QUESTIONS, SAVE_INTERVAL};
-use crate::protocol::{
-    ANSWER, Envelope, METHOD, Meeting, PASS, Part, Question, Read, SERVICE, SESSION, Transcript,
-    Welcome, forbidden, sign, unavailable, verify,
+use crate::export::{Export, other_generation};
+use crate::limits::{
+    CHUNK_BYTES, CONTACT_INTERVAL, MAX_CALLS, MAX_OPENS, MAX_QUESTION_BYTES, MAX_QUESTIONS,
+    MAX_RANGES, PAGE_ITEMS,
 };
+use crate::listing::{Kind, Lister};
+use crate::protocol::{
+    ANSWER, Envelope, METHOD, Meeting, PASS, Page, Part, Question, Read, ReadItems, Ref, Refs,
+    SERVICE, SESSION, Transcript, Welcome, forbidden, sign, unavailable, verify,
+};
+use crate::receipts::{self, Receipt};
 use crate::rows::{self, IDENTITY, SHARES, ShareRow};
 use crate::service::Federation;
-use crate::{Result, items};
+use crate::{Result, history, scratch};
 
 type Body = Box<dyn AsyncRead + Send + Unpin>;
 
@@ -35,8 +40,13 @@ fn body(value: &impl Wire) -> Body {
     Box::new(std::io::Cursor::new(value.to_bytes()))
 }
 
-fn file(scratch: &Scratch) -> Result<Body> {
-    Ok(Box::new(tokio::fs::File::from_std(scratch.open()?)))
+/// The questions of a follower that share slots. No lane waits for another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    Calls,
+    Opens,
+    Ranges,
+    Others,
 }
 
 /// The same answer for every reason, so that unauthenticated clients learn no names.
@@ -92,7 +102,11 @@ impl Federation {
                 drop(unchecked_permit);
                 (body(&Meeting { contact: self.contact().await?, session, proof }), None)
             } else {
-                let share = self.admit(&letter).await?;
+                // An error about the history is only for a sender that was admitted.
+                let (share, checked) =
+                    tokio::join!(self.admit(&letter), self.check_history(&letter));
+                let share = share?;
+                checked?;
                 drop(unchecked_permit);
                 let permit = self.permit(&letter).await?;
                 (self.answer(&letter, &share, session).await?, Some(permit))
@@ -103,7 +117,7 @@ impl Federation {
                     .take(CHUNK_BYTES as u64)
                     .read_to_end(&mut chunk)
                     .await
-                    .map_err(files::disk_error)?
+                    .map_err(scratch::disk_error)?
                     == 0
                 {
                     return Ok(());
@@ -120,7 +134,7 @@ impl Federation {
         sender.send(&Part::End { error, signature }.to_bytes()).await.map_err(unavailable)
     }
 
-    /// The sender's share. Only a `Hello` passes with a share that is not bound yet.
+    /// The sender's share.
     async fn admit(&self, letter: &Envelope) -> Result<ShareRow> {
         let store = &self.site.store;
         let (share, quiet) =
@@ -139,9 +153,12 @@ impl Federation {
     fn is_for(&self, share: &ShareRow, letter: &Envelope) -> bool {
         match (share.follower, &letter.question) {
             (Some(follower), _) => follower == letter.cluster,
-            (None, Question::Hello { secret, .. }) => {
+            (
+                None,
+                Question::Hello { .. } | Question::Items { read: ReadItems::List { .. }, .. },
+            ) => {
                 // Hashes compare in constant time.
-                blake3::hash(secret.expose().as_bytes())
+                blake3::hash(letter.secret.expose().as_bytes())
                     == blake3::hash(share.secret.expose().as_bytes())
                     && self.site.member.latest_wall().0 < share.expires_ms
             }
@@ -149,67 +166,74 @@ impl Federation {
         }
     }
 
-    /// Each follower has slots of its own. Calls have others than copies, so that neither waits for the other.
+    /// Keeps data of one past from a follower that has seen another. The follower hears the reason in a
+    /// welcome.
+    async fn check_history(&self, letter: &Envelope) -> Result<()> {
+        let sends_data = matches!(
+            letter.question,
+            Question::Keys { .. } | Question::Items { .. } | Question::Open { .. }
+        );
+        if sends_data && !history::contains(&self.site, letter.seen).await? {
+            return Err(unavailable("it has gone back in time"));
+        }
+        Ok(())
+    }
+
+    /// Each follower has slots of its own.
     async fn permit(&self, letter: &Envelope) -> Result<OwnedSemaphorePermit> {
-        let is_call = matches!(letter.question, Question::Call { .. });
+        let (lane, slots) = match letter.question {
+            Question::Call { .. } => (Lane::Calls, MAX_CALLS),
+            Question::Open { .. } => (Lane::Opens, MAX_OPENS),
+            Question::Range { .. } => (Lane::Ranges, MAX_RANGES),
+            _ => (Lane::Others, MAX_QUESTIONS),
+        };
         let permits = {
             let mut all = lock(&self.permits);
             all.retain(|_, permits| Arc::strong_count(permits) > 1);
-            let new = || Arc::new(Semaphore::new(if is_call { MAX_CALLS } else { MAX_QUESTIONS }));
-            all.entry((letter.share.clone(), is_call)).or_insert_with(new).clone()
+            all.entry((letter.share.clone(), lane))
+                .or_insert_with(|| Arc::new(Semaphore::new(slots)))
+                .clone()
         };
         permits.acquire_owned().await.map_err(unavailable)
     }
 
     async fn answer(&self, letter: &Envelope, share: &ShareRow, session: EntityId) -> Result<Body> {
         let site = &self.site;
-        let store = &self.site.store;
-        let require = |items: &[Item]| match items.iter().find(|item| !share.items.contains(item)) {
-            Some(item) => Err(forbidden(format!("{item} is not shared"))),
-            None => Ok(()),
-        };
         let answer = match letter.question.clone() {
-            Question::Hello { announcement, .. } => {
-                body(&self.welcome(letter, &announcement, session).await?)
+            Question::Hello { standing, receipts, announcement } => {
+                if let Some(standing) = standing {
+                    self.note_contact(letter, share, (standing, &receipts), &announcement).await?;
+                }
+                if standing.is_some() && share.items.iter().any(|item| item.kind == ItemKind::Relay)
+                {
+                    self.relays.offer(&site.mesh, letter.cluster, (session, letter.proof.clone()));
+                }
+                body(&self.welcome(letter, share).await?)
             }
             Question::Leave {} => return self.leave(letter).await.map(|()| body(&true)),
             Question::Keys { items, generation, read } => {
-                require(&items)?;
-                let identity = IDENTITY.get(store, &Only).await?.ok_or_else(no_share)?;
-                let era = identity.revision.max(site.era().await?).0;
-                share.check_history(&read)?;
-                let prefixes = &rows::prefixes(&items, &Prefix::ALL)?;
-                body(&Export { store, prefixes, era }.read(generation, read).await?)
+                share.require(&items)?;
+                body(&self.keys(share, &items, generation, read).await?)
             }
-            Question::LargeValue { key, revision } => {
-                let prefixes = &rows::prefixes(&share.items, &Prefix::ALL)?;
-                let read = Read::Fetch { revision, keys: vec![key] };
-                share.check_history(&read)?;
-                let page = Export { store, prefixes, era: 0 }.read(None, read).await?;
-                file(
-                    &files::read_blob(
-                        site,
-                        page.entries.first().and_then(|it| it.value.as_deref()),
-                    )
-                    .await?,
-                )?
+            Question::Items { items, read } => {
+                share.require(&items)?;
+                body(&Lister::new(site, items, letter.cluster).await?.read(read).await?)
             }
-            Question::Versions { items, known } => {
-                require(&items)?;
-                body(&items::next_versions(site, share, &items, &known).await?)
+            Question::Open { wanted } => {
+                body(&self.offers.open(site, letter, share, wanted).await?)
             }
-            Question::Export { item, summary } => {
-                require(core::slice::from_ref(&item))?;
-                let scratch = Scratch::new(site)?;
-                items::kind_of(site, &item)?.export(&item.name, summary, scratch.path()).await?;
-                // Afterwards, since the thing may have been replaced meanwhile.
-                if items::versions(site, &[item], Some(share)).await?.revisions == [None] {
-                    return Err(forbidden("it was removed"));
-                }
-                file(&scratch)?
+            Question::Range { label, hash, offset, bytes } => {
+                Box::new(self.offers.range(letter, share, (label, hash), offset, bytes)?)
+            }
+            Question::Refs { item, after } => {
+                share.require_covered(&item)?;
+                let mut all = Kind::of(site, item.kind)?.system.refs(&item.name).await?;
+                all.sort();
+                let next = all.into_iter().filter(|(name, _)| *name > after).take(PAGE_ITEMS);
+                body(&Refs { refs: next.map(|(name, value)| Ref { name, value }).collect() })
             }
             Question::Call { call } => {
-                require(&[Item { kind: ItemKind::Plugin, name: call.plugin.to_string() }])?;
+                share.require(&[Item { kind: ItemKind::Plugin, name: call.plugin.to_string() }])?;
                 if call.call.lease().is_some() {
                     return Err(forbidden("leases do not count in another cluster"));
                 }
@@ -220,33 +244,73 @@ impl Federation {
             }
             Question::Meet { .. } => return Err(forbidden("a relay needs a pass")),
         };
-        self.admit(letter).await.map(|_| answer)
+        // The question may have waited for a change, and the share may have lost a prefix meanwhile.
+        self.admit(letter).await?.require(&share.items).map(|()| answer)
     }
 
-    async fn welcome(
+    async fn keys(
+        &self,
+        share: &ShareRow,
+        items: &[Item],
+        known: Option<u64>,
+        read: Read,
+    ) -> Result<Page> {
+        let store = &self.site.store;
+        // Keeps a follower from values that were deleted before they were shared.
+        if read.revision().is_some_and(|revision| revision < share.since) {
+            return Err(other_generation());
+        }
+        let generation = IDENTITY.get(store, &Only).await?.ok_or_else(no_share)?.revision.0;
+        let prefixes = &rows::prefixes(items, &Prefix::ALL)?;
+        let now_ms = self.site.member.wall().0;
+        let page = Export { store, prefixes, generation, now_ms }.read(known, read).await?;
+        Ok(Page { history: history::point(&self.site, page.revision).await?.history, ..page })
+    }
+
+    /// Binds the share to the sender, and stores its report.
+    async fn note_contact(
         &self,
         letter: &Envelope,
+        old: &ShareRow,
+        (standing, new): (Standing, &[Receipt]),
         announcement: &Announcement,
-        session: EntityId,
-    ) -> Result<Welcome> {
+    ) -> Result<()> {
+        // Each write is a revision, and so moves the receipts on. That alone must not cause the next write.
+        let shown = receipts::standing(&self.site, old).await?.map(|it| it.state);
+        let is_news = shown != Some(standing.state)
+            || shown == Some(SourceState::CatchingUp) && old.receipts != new;
         let now = self.site.member.wall().0;
         let transactor = self.site.transactor();
-        let share = transactor.run(|txn| async move {
+        let noted = transactor.run(|txn| async move {
             let share = txn.get(&SHARES, &letter.share).await?;
             let mut share = share.filter(|it| self.is_for(it, letter)).ok_or_else(no_share)?;
-            if share.contact_ms.is_none_or(|at| now.abs_diff(at) > SAVE_INTERVAL.as_millis() as u64)
-            {
-                (share.follower, share.contact_ms) = (Some(letter.cluster), Some(now));
+            let is_due = share
+                .contact_ms
+                .is_none_or(|at| now.abs_diff(at) > CONTACT_INTERVAL.as_millis() as u64);
+            if is_due || is_news {
+                share.follower = Some(letter.cluster);
+                share.contact_ms = Some(now);
+                share.standing = Some(standing);
+                share.receipts = new.to_vec();
                 share.announcement = announcement.clone();
                 txn.allow_on_full_disk();
                 txn.set(&SHARES, &letter.share, &share);
             }
-            Ok::<_, ApiError>(share)
+            Ok(())
         });
-        if share.await?.items.iter().any(|item| item.kind == ItemKind::Relay) {
-            self.relays.offer(&self.site.mesh, letter.cluster, (session, letter.proof.clone()));
-        }
-        Ok(Welcome { contact: self.contact().await?, announcement: self.announcement().await? })
+        noted.await
+    }
+
+    async fn welcome(&self, letter: &Envelope, share: &ShareRow) -> Result<Welcome> {
+        let store = &self.site.store;
+        Ok(Welcome {
+            contact: self.contact().await?,
+            announcement: self.announcement().await?,
+            items: share.items.clone(),
+            withheld: share.withheld(&rows::sources(store, None).await?)?,
+            newest: rows::newest(store).await?,
+            has_gone_back: !history::contains(&self.site, letter.seen).await?,
+        })
     }
 
     async fn leave(&self, letter: &Envelope) -> Result<()> {
@@ -259,12 +323,5 @@ impl Federation {
             Ok(())
         });
         left.await
-    }
-}
-
-impl ShareRow {
-    /// Keeps a follower from values that were deleted before they were shared.
-    fn check_history(&self, read: &Read) -> Result<()> {
-        read.revision().is_none_or(|it| it >= self.since).then_some(()).ok_or_else(other_history)
     }
 }

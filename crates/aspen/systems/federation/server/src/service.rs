@@ -4,27 +4,29 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use aspen_api::cluster::{GetClusterTicket, HealthReason};
-use aspen_api::limits::MAX_HEALTH_REASON_BYTES;
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::{ClusterTicket, Revision, family};
 use aspen_federation::limits::MAX_ANNOUNCED;
-use aspen_federation::{Announcement, Contact, Offer, SourceState};
+use aspen_federation::{Announcement, Contact, Offer};
 use aspen_part::{InvalidSetting, Part, Site};
 use aspen_plugin_api::InstalledManifest;
 use aspen_plugin_api::requests::ListPlugins;
 use aspen_table::Only;
 use bytes::Bytes;
 use net_node::EntityKeypair;
-use net_types::lock;
 use prometheus::core::Collector;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::limits::{MAX_STALE_TIME, MAX_UNCHECKED, WAIT};
+use crate::download::Partials;
+use crate::limits::{MAX_UNCHECKED, WAIT};
+use crate::monitor::Monitor;
+use crate::offers::Offers;
 use crate::progress::Progress;
-use crate::protocol::{new_secret, printable, unavailable};
+use crate::protocol::{new_secret, unavailable};
 use crate::relay::Relays;
 use crate::rows::{IDENTITY, Identity, TABLES};
-use crate::{Result, files, follow, serve};
+use crate::serve::Lane;
+use crate::{Result, follow, scratch, serve};
 
 /// The federation has no settings: operators change it with requests.
 pub type Settings = ();
@@ -35,34 +37,42 @@ type Tasks = Mutex<BTreeMap<String, (Revision, Weak<Progress>)>>;
 pub(crate) struct Federation {
     pub(crate) site: Site,
     key: OnceCell<EntityKeypair>,
-    pub(crate) progress: Arc<Tasks>,
+    pub(crate) progress: Tasks,
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) offers: Offers,
+    pub(crate) partials: Partials,
     pub(crate) relays: Relays,
     pub(crate) unchecked: Semaphore,
-    /// The slots of each share, for calls and for other questions.
-    pub(crate) permits: Mutex<BTreeMap<(String, bool), Arc<Semaphore>>>,
+    /// The slots of each share.
+    pub(crate) permits: Mutex<BTreeMap<(String, Lane), Arc<Semaphore>>>,
 }
 
 /// The federation as a part of a node.
 pub fn part(site: &Site, (): Settings) -> Result<Part, InvalidSetting> {
     // Files of transfers that a crash has left. Usually the folder does not exist.
-    let _ = std::fs::remove_dir_all(files::folder(site));
+    let _ = std::fs::remove_dir_all(scratch::folder(site));
     let federation = Federation::new(site);
     let part = Part { services: vec![federation.clone()], ..Part::default() }.tables(TABLES);
-    Ok(part.work(federation.clone().serve()).work(async move {
+    let monitored = federation.clone();
+    let monitor =
+        async move { monitored.site.while_leading(|_| monitored.clone().watch_standings()).await };
+    Ok(part.work(federation.clone().serve()).work(monitor).work(async move {
         federation.site.while_active(|_| follow::all(federation.clone())).await;
     }))
 }
 
 impl Federation {
     pub(crate) fn new(site: &Site) -> Arc<Self> {
-        let (key, progress, relays, permits) = Default::default();
         Arc::new(Self {
             site: site.clone(),
-            key,
-            progress,
-            relays,
+            key: OnceCell::new(),
+            progress: Tasks::default(),
+            monitor: Arc::default(),
+            offers: Offers::default(),
+            partials: Partials::default(),
+            relays: Relays::default(),
             unchecked: Semaphore::new(MAX_UNCHECKED),
-            permits,
+            permits: Mutex::default(),
         })
     }
 
@@ -74,6 +84,8 @@ impl Federation {
         loop {
             tokio::time::sleep(WAIT).await;
             self.relays.expire(&self.site.mesh);
+            self.offers.expire();
+            self.partials.expire();
         }
     }
 
@@ -126,13 +138,6 @@ impl Federation {
     }
 }
 
-fn running(tasks: &Tasks) -> Vec<(String, Arc<Progress>)> {
-    lock(tasks)
-        .iter()
-        .filter_map(|(name, (_, progress))| Some((name.clone(), progress.upgrade()?)))
-        .collect()
-}
-
 impl Service for Federation {
     fn family(&self) -> Family {
         Family { number: family::FEDERATION, name: "federation", tier: Tier::Native }
@@ -150,38 +155,15 @@ impl Service for Federation {
             .on(&self, Self::conflicts)
             .on(&self, Self::origin)
             .on(&self, Self::forward)
+            .on(&self, Self::preview)
+            .on(&self, Self::promote)
     }
 
     fn health_problems(&self) -> Vec<HealthReason> {
-        let problem = |(name, progress): (String, Arc<Progress>)| {
-            let error = progress.read(|it| {
-                it.failing_since.filter(|at| at.elapsed() > MAX_STALE_TIME).and(it.error())
-            })?;
-            let mut text =
-                printable(&format!("cannot follow {name} (see aspen federation status): {error}"));
-            text.truncate(text.floor_char_boundary(MAX_HEALTH_REASON_BYTES - "federation: ".len()));
-            Some(HealthReason { prevents: None, text })
-        };
-        running(&self.progress).into_iter().filter_map(problem).collect()
+        self.monitor.problems()
     }
 
     fn collectors(&self) -> Vec<Box<dyn Collector>> {
-        let tasks = self.progress.clone();
-        vec![net_metrics::collector("aspen_federation", move |families| {
-            let is_current =
-                |progress: &Progress| progress.read(|it| it.summary() == SourceState::Current);
-            let all: Vec<_> = running(&tasks)
-                .into_iter()
-                .map(|(name, it)| (name, is_current(&it).into()))
-                .collect();
-            if !all.is_empty() {
-                families.gauges(
-                    "aspen_federation_current",
-                    "Whether the leader has everything of a source.",
-                    "source",
-                    all,
-                );
-            }
-        })]
+        vec![self.monitor.clone().collector()]
     }
 }

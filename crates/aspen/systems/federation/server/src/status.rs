@@ -7,27 +7,24 @@ use aspen_api::service::Caller;
 use aspen_api::{ApiError, ErrorCode, KeyValueStore};
 use aspen_federation::limits::{MAX_LINE_BYTES, MAX_LISTED_CONFLICTS};
 use aspen_federation::{
-    Conflict, ConflictList, FederationStatus, ForwardCall, GetFederation, GetKeyOrigin, Item,
-    ItemKind, KeyOrigin, ListConflicts, ShareStatus, SourceState, SourceStatus,
+    ConflictList, FederationStatus, ForwardCall, GetFederation, GetKeyOrigin, Item, ItemKind,
+    KeyOrigin, ListConflicts, ShareStatus, SourceState, SourceStatus, Standing,
 };
 use aspen_plugin_api::requests::PluginReply;
 use net_types::lock;
 
-use crate::Result;
-use crate::limits::{CALL_TIME, MAX_FORWARDS};
-use crate::progress::{Progress, State};
+use crate::limits::{CALL_TIME, MAX_FORWARDS, MAX_REPORT_AGE};
+use crate::progress::Progress;
 use crate::protocol::{Question, printable, unavailable};
 use crate::rows::{self, CONFLICTS, HEARD, POSITIONS, SHARES, ShareRow, SourceRow, no_source};
 use crate::service::Federation;
+use crate::{Result, receipts};
 
 impl Federation {
-    /// Reads the progress of the task that runs with a source's current settings.
-    fn progress_of<T>(&self, source: &SourceRow, read: impl FnOnce(&State) -> T) -> Option<T> {
+    /// The progress of the task that runs with a source's current settings.
+    pub(crate) fn progress_of(&self, source: &SourceRow) -> Option<Arc<Progress>> {
         let (revision, progress) = lock(&self.progress).get(&source.key).cloned()?;
-        progress
-            .upgrade()
-            .filter(|_| revision == source.revision)
-            .map(|it| Progress::read(&it, read))
+        progress.upgrade().filter(|_| revision == source.revision)
     }
 
     pub(crate) async fn status(
@@ -36,59 +33,76 @@ impl Federation {
         _: GetFederation,
     ) -> Result<FederationStatus> {
         let identity = self.identity().await?;
+        let (sources, shares) = self.peers().await?;
+        Ok(FederationStatus {
+            key: identity.keypair().entity_id(),
+            name: identity.name,
+            announcement: self.announcement().await?,
+            now_ms: self.site.member.wall().0,
+            sources,
+            shares,
+        })
+    }
+
+    pub(crate) async fn peers(&self) -> Result<(Vec<SourceStatus>, Vec<ShareStatus>)> {
         let now_ms = self.site.member.wall().0;
+        let rows = rows::sources(&self.site.store, None).await?;
+        let mut shares = Vec::new();
+        for row in SHARES.scan().all(&self.site.store).await?.complete()? {
+            let withheld = row.value.withheld(&rows)?;
+            let is_fresh = |at: u64| now_ms.abs_diff(at) < MAX_REPORT_AGE.as_millis() as u64;
+            let standing = if row.value.contact_ms.is_some_and(is_fresh) {
+                receipts::standing(&self.site, &row.value).await?
+            } else {
+                None
+            };
+            let ShareRow { items, expires_ms, follower: key, contact_ms, announcement, .. } =
+                row.value;
+            shares.push(ShareStatus {
+                name: row.key,
+                key,
+                items,
+                is_expired: key.is_none() && expires_ms <= now_ms,
+                contact_ms,
+                standing,
+                withheld,
+                announcement,
+            });
+        }
         let mut sources = Vec::new();
-        for source in rows::sources(&self.site.store, None).await? {
+        for source in rows {
             match self.status_of(source).await {
                 Err(removed) if removed.code == ErrorCode::NotFound => {}
                 status => sources.push(status?),
             }
         }
-        let announcement = self.announcement().await?;
-        let shares =
-            SHARES.scan().all(&self.site.store).await?.complete()?.into_iter().map(|row| {
-                let ShareRow { items, expires_ms, follower: key, contact_ms, announcement, .. } =
-                    row.value;
-                ShareStatus {
-                    name: row.key,
-                    key,
-                    items,
-                    is_expired: key.is_none() && expires_ms <= now_ms,
-                    contact_ms,
-                    announcement,
-                }
-            });
-        Ok(FederationStatus {
-            key: identity.keypair().entity_id(),
-            name: identity.name,
-            announcement,
-            now_ms,
-            sources,
-            shares: shares.collect(),
-        })
+        Ok((sources, shares))
     }
 
     pub(crate) async fn status_of(&self, row: SourceRow) -> Result<SourceStatus> {
         let store = &self.site.store;
         let source = &row.value;
-        let live =
-            self.progress_of(&row, |it| (it.summary(), it.error(), it.contact_ms, it.current_ms));
-        let (state, error, contact_ms, current_ms) =
-            live.unwrap_or((SourceState::Connecting, None, None, None));
+        // First the task, so that the rows below are at least as new as its state.
+        let live = self.progress_of(&row).map(|it| it.summary()).unwrap_or_default();
         let heard = HEARD.get(store, &row.key).await?.ok_or_else(|| no_source(&row.key))?.value;
         let position = POSITIONS.get(store, &row.key).await?.map(|it| it.value).unwrap_or_default();
-        let state = match source.leaving {
-            Some(_) => SourceState::Leaving,
-            None if source.is_paused || self.site.is_quiet().await? => SourceState::Paused,
-            None => state,
+        let state = match (source.leaving, live.state.unwrap_or(SourceState::Connecting)) {
+            (Some(_), _) => SourceState::Leaving,
+            _ if source.is_paused || self.site.is_quiet().await? => SourceState::Paused,
+            (_, SourceState::Current) if position.skipped + live.left_out > 0 => {
+                SourceState::Incomplete
+            }
+            (_, state) => state,
         };
-        let lag = |at| {
-            if state == SourceState::Current {
-                0
-            } else {
-                self.site.member.wall().0.saturating_sub(at)
+        let conflicts = position.conflicts + live.left_out;
+        let age = |date: u64| self.site.member.wall().0.saturating_sub(date);
+        let (lag_revisions, lag_bytes, lag_ms) = match state {
+            SourceState::Current | SourceState::Incomplete => (Some(0), Some(0), Some(0)),
+            _ => {
+                (live.lag_revisions, live.lag_bytes, live.complete_ms.or(heard.current_ms).map(age))
             }
         };
+        let line = |text: String| printable(&text[..text.floor_char_boundary(MAX_LINE_BYTES)]);
         Ok(SourceStatus {
             name: row.key.clone(),
             key: source.invitation.key,
@@ -96,30 +110,16 @@ impl Federation {
             under: source.under.clone(),
             priority: source.priority,
             forwards: source.forwards,
-            state,
-            error: error.as_deref().map(printable),
-            lag_ms: current_ms.or(heard.current_ms).map(lag),
-            contact_ms: contact_ms.unwrap_or(heard.contact_ms),
+            standing: Standing { state, lag_revisions, lag_bytes, lag_ms, conflicts },
+            error: live.error.map(line),
+            contact_ms: live.contact_ms.unwrap_or(heard.contact_ms),
             revision: position.revision.unwrap_or_default(),
             keys: position.keys,
-            conflicts: position.conflicts + self.conflicts_of_items(&row).len() as u64,
             skipped: position.skipped,
             split: position.split,
+            withheld: heard.withheld,
             announcement: heard.announcement,
         })
-    }
-
-    fn conflicts_of_items(&self, source: &SourceRow) -> Vec<Conflict> {
-        let outcomes = self.progress_of(source, |it| it.outcomes.clone()).unwrap_or_default();
-        let all = outcomes
-            .iter()
-            .flat_map(|(what, outcome)| outcome.iter().flatten().map(move |why| (what, why)));
-        let conflict = |(what, why): (&String, &String)| Conflict {
-            source: source.key.clone(),
-            what: what.clone(),
-            why: printable(&why[..why.floor_char_boundary(MAX_LINE_BYTES)]),
-        };
-        all.map(conflict).collect()
     }
 
     pub(crate) async fn conflicts(
@@ -128,7 +128,7 @@ impl Federation {
         request: ListConflicts,
     ) -> Result<ConflictList> {
         let store = &self.site.store;
-        let mut conflicts = Vec::new();
+        let mut conflicts = ConflictList::default();
         let all = rows::sources(store, None).await?;
         if let Some(name) =
             request.source.as_ref().filter(|name| !all.iter().any(|it| it.key == **name))
@@ -136,16 +136,17 @@ impl Federation {
             return Err(no_source(name));
         }
         for source in &all {
-            if conflicts.len() > MAX_LISTED_CONFLICTS
-                || request.source.as_ref().is_some_and(|it| *it != source.key)
+            if conflicts.is_truncated || request.source.as_ref().is_some_and(|it| *it != source.key)
             {
                 continue;
             }
-            conflicts.extend(self.conflicts_of_items(source));
+            if let Some(progress) = self.progress_of(source) {
+                progress.list_conflicts(&source.key, &mut conflicts);
+            }
             for (source, key) in
                 CONFLICTS.scan().under(&source.key).keys(store, MAX_LISTED_CONFLICTS + 1).await?
             {
-                let what = printable(&format!("key {key}"));
+                let what = format!("key {key}");
                 let why = match self.origin_among(&all, ReadKey::newest(key)).await? {
                     Some(KeyOrigin { source: Some(winner) }) => {
                         format!("the value of {winner} wins")
@@ -153,12 +154,10 @@ impl Federation {
                     Some(KeyOrigin { source: None }) => "the local value wins".to_owned(),
                     None => "it was deleted here, and waits for the source's value".to_owned(),
                 };
-                conflicts.push(Conflict { source, what, why });
+                conflicts.add(&source, &what, &why);
             }
         }
-        let is_truncated = conflicts.len() > MAX_LISTED_CONFLICTS;
-        conflicts.truncate(MAX_LISTED_CONFLICTS);
-        Ok(ConflictList { conflicts, is_truncated })
+        Ok(conflicts)
     }
 
     async fn origin_among(
@@ -202,7 +201,7 @@ impl Federation {
             let explain = |code, why: &str| {
                 ApiError::new(code, format!("the {item} runs in the cluster {}: {why}", source.key))
             };
-            let Some(link) = self.progress_of(source, |it| it.link.upgrade()).flatten() else {
+            let Some(link) = self.progress_of(source).and_then(|it| it.link()) else {
                 failure = explain(
                     ErrorCode::CapabilityUnavailable,
                     "it is paused or not connected. See: aspen federation status",

@@ -3,14 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use aspen_api::codec::Wire;
 use aspen_api::kv::{ReadChanges, ScanKeys, Transact, TransactionOperation, WriteOperation};
+use aspen_api::service::BoxFuture;
 use aspen_api::{ErrorCode, Key, KeyRange, KeyValueStore, Prefix, Revision, SecretText};
 use aspen_blobs::Hold;
 use aspen_blobs::large::Reference;
-use aspen_federation::{Contact, Invitation, Item, ItemKind};
+use aspen_federation::{Contact, Invitation, Item, ItemKind, SourceState};
 use aspen_kv::{Command, HistoryKind, MemoryStore, ReplicatedState, Store};
 use aspen_part::AnyStore;
 use bytes::Bytes;
@@ -20,10 +21,13 @@ use rand_core::{RngCore, SeedableRng};
 
 use crate::Result;
 use crate::export::Export;
-use crate::keys::{Keys, Remote};
+use crate::keys::Keys;
+use crate::large::Transfer;
 use crate::mirror::Mirror;
+use crate::progress::Backlog;
 use crate::protocol::{Entry, Envelope, Page, Question, Read, unavailable};
-use crate::rows::{CLAIMS, CONFLICTS, Claim, MARK, SOURCES, Source};
+use crate::remote::Remote;
+use crate::rows::{CLAIMS, CONFLICTS, Claim, SOURCES, Source};
 
 pub(crate) fn store() -> AnyStore {
     AnyStore::new(Store(Arc::new(MemoryStore::new())))
@@ -54,11 +58,24 @@ struct Fake {
     store: AnyStore,
     generation: u64,
     tamper: fn(&Read, Page) -> Result<Page>,
+    /// The last report.
+    backlog: Mutex<Backlog>,
+    /// The bytes of all pages.
+    sent: Mutex<usize>,
+    /// Blobs arrive once it is set.
+    has_blobs: Arc<tokio::sync::SetOnce<()>>,
 }
 
 impl Fake {
     fn of(store: &AnyStore) -> Self {
-        Self { store: store.clone(), generation: 0, tamper: |_, page| Ok(page) }
+        Self {
+            store: store.clone(),
+            generation: 0,
+            tamper: |_, page| Ok(page),
+            backlog: Mutex::new(Backlog::UNKNOWN),
+            sent: Mutex::default(),
+            has_blobs: Arc::default(),
+        }
     }
 }
 
@@ -67,12 +84,32 @@ impl Remote for Fake {
         // The follower reads its own changes meanwhile.
         tokio::task::yield_now().await;
         let prefixes = &crate::rows::prefixes(&invitation().items, &Prefix::ALL)?;
-        let export = Export { store: &self.store, prefixes, era: self.generation };
-        (self.tamper)(&read, export.read(known, read.clone()).await?)
+        let export =
+            Export { store: &self.store, prefixes, generation: self.generation, now_ms: 0 };
+        let page = export.read(known, read.clone()).await?;
+        *self.sent.lock().unwrap() += page.to_bytes().len();
+        (self.tamper)(&read, page)
     }
 
-    async fn copy_blob(&self, _: &Key, _: Revision, _: Reference) -> Result<Option<Hold>> {
-        Ok(None)
+    fn copy_blob(
+        &self,
+        _: Key,
+        _: Reference,
+        _: Arc<Transfer>,
+    ) -> BoxFuture<'static, Option<Hold>> {
+        let has_blobs = self.has_blobs.clone();
+        Box::pin(async move {
+            has_blobs.wait().await;
+            Some(Hold::default())
+        })
+    }
+
+    fn report(&self, backlog: Backlog, _: Revision) {
+        *self.backlog.lock().unwrap() = backlog;
+    }
+
+    fn now_ms(&self) -> u64 {
+        0
     }
 }
 
@@ -96,7 +133,7 @@ async fn mirror(store: &AnyStore, name: &str) -> Mirror {
 
 /// Catches up as a new leader would.
 async fn sync(store: &AnyStore, name: &str, remote: &Fake) -> Result<()> {
-    let mut keys = Keys { remote, mirror: mirror(store, name).await, report: &|_| () };
+    let mut keys = Keys::new(remote, mirror(store, name).await);
     while !keys.step(false).await? {}
     Ok(())
 }
@@ -206,8 +243,10 @@ async fn a_copy_that_is_cut_off_deletes_nothing_else_and_continues() {
     }
     source.store.set(key("k/a1/new"), "v").await.unwrap();
     source.generation += 1;
-    source.tamper =
-        |_, page| if page.entries.len() == 2_000 { Ok(page) } else { Err(unavailable("cut")) };
+    source.tamper = |read, page| match read {
+        Read::List { after: Some(_), .. } => Err(unavailable("cut")),
+        _ => Ok(page),
+    };
     sync(&here, "a", &source).await.unwrap_err();
     assert_eq!(contents(&here).await.0.len(), 3_000);
     source.tamper = |read, page| {
@@ -271,17 +310,25 @@ fn messages_and_rows_keep_their_bytes() {
         cluster: EntityId([7; 32]),
         proof: "s".into(),
         share: "b".into(),
+        secret: SecretText::new("x".into()),
         number: 2,
+        seen: None,
         question,
     };
     assert_eq!(
         letter.to_bytes().slice(32..),
-        b"\x01s\x01b\x02\x03\x01\x01\x01p\x01\x09\x03\x05\x01\x01k"[..]
+        b"\x01s\x01b\x01x\x02\0\x03\x01\x01\x01p\x01\x09\x03\x05\x01\x01k"[..]
     );
     let entries = vec![Entry { key: key("k"), value: Some("v".into()) }];
-    let page =
-        Page { entries, generation: 9, revision: Revision(5), through: None, is_newest: true };
-    assert_eq!(page.to_bytes(), b"\x01\x01k\x01\x01v\x09\x05\0\x01"[..]);
+    let page = Page {
+        entries,
+        generation: 9,
+        revision: Revision(5),
+        history: 8,
+        newest: Revision(6),
+        ..Page::default()
+    };
+    assert_eq!(page.to_bytes(), b"\x01\x01k\x01\x01v\x09\x08\x05\0\x06\0\0"[..]);
     let claim =
         CLAIMS.set(&("a".into(), key("k/a")), &Claim { digest: "d".into(), is_conflict: true });
     assert_eq!(claim, Ok(WriteOperation::set(key("__aspen_origin:a/k/a"), "\x01d\x01")));
@@ -291,7 +338,6 @@ fn messages_and_rows_keep_their_bytes() {
 async fn a_follower_continues_after_the_source_has_dropped_the_history_of_its_rows() {
     let memory = Arc::new(MemoryStore::new());
     let mut source = Fake::of(&AnyStore::new(Store(memory.clone())));
-    source.store.write(vec![MARK.set(&aspen_table::Only, &7).unwrap()]).await.unwrap();
     let follower = store();
     follow(&follower, "a", 1).await;
     sync(&follower, "a", &source).await.unwrap();
@@ -307,4 +353,66 @@ async fn a_follower_continues_after_the_source_has_dropped_the_history_of_its_ro
     };
     sync(&follower, "a", &source).await.unwrap();
     assert_eq!(contents(&follower).await.0.len(), 2_000);
+}
+
+#[tokio::test]
+async fn a_large_value_delays_no_other_key_and_counts_as_lag() {
+    let source = Fake::of(&store());
+    let here = store();
+    follow(&here, "a", 1).await;
+    sync(&here, "a", &source).await.unwrap();
+    let large = |bytes| Reference { hash: net_blobs::BlobHash([7; 32]), bytes }.to_value();
+    let first = source.store.set(key("k/a/large"), large(12_000_000)).await.unwrap().revision;
+    source.store.set(key("k/a/removed"), large(5_000_000)).await.unwrap();
+    source.store.set(key("k/a/small"), "1").await.unwrap();
+    let standing = || {
+        let Backlog { state, through, bytes, .. } = source.backlog.lock().unwrap().clone();
+        (state, through.filter(|through| *through >= first), bytes)
+    };
+    sync(&here, "a", &source).await.unwrap();
+    assert_eq!(Vec::from_iter(contents(&here).await.0.into_keys()), [key("k/a/small")]);
+    assert_eq!(standing(), (SourceState::CatchingUp, None, Some(17_000_000)));
+
+    // Only a comparison tells of this deletion.
+    let last = source.store.delete(key("k/a/removed")).await.unwrap().revision;
+    let source = Fake { generation: 1, ..source };
+    let mut keys = Keys::new(&source, mirror(&here, "a").await);
+    while !keys.step(false).await.unwrap() {}
+    assert_eq!(source.backlog.lock().unwrap().bytes, Some(12_000_000));
+    source.has_blobs.set(()).unwrap();
+    while source.backlog.lock().unwrap().state != SourceState::Current {
+        keys.step(false).await.unwrap();
+    }
+    assert_eq!(contents(&here).await.0, contents(&source.store).await.0);
+    assert_eq!(source.backlog.lock().unwrap().through, Some(last));
+}
+
+#[tokio::test]
+async fn a_copy_that_outlasts_the_history_keeps_its_pages_and_then_sends_only_differences() {
+    const VALUE_BYTES: usize = 400_000;
+    let mut source = Fake::of(&store());
+    let here = store();
+    for number in 0..10 {
+        source.store.set(key(&format!("k/a{number}")), vec![number; VALUE_BYTES]).await.unwrap();
+    }
+    follow(&here, "a", 1).await;
+    // Each link carries one page, and the source drops its history before the next link.
+    source.tamper = |read, page| match read {
+        Read::List { has_digests: false, revision: Some(_), .. } => Err(unavailable("cut")),
+        _ => Ok(page),
+    };
+    let mut links = 0;
+    while sync(&here, "a", &source).await.is_err() {
+        links += 1;
+        assert!(links < 10, "the copy starts over");
+        source.store.set(key("k/a"), links.to_string()).await.unwrap();
+        source.generation += 1;
+    }
+    assert_eq!(contents(&here).await.0, contents(&source.store).await.0);
+    *source.sent.lock().unwrap() = 0;
+    source.generation += 1;
+    source.store.set(key("k/a5"), "changed").await.unwrap();
+    sync(&here, "a", &source).await.unwrap();
+    assert_eq!(contents(&here).await.0, contents(&source.store).await.0);
+    assert!(*source.sent.lock().unwrap() < VALUE_BYTES);
 }

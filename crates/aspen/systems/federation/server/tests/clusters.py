@@ -18,6 +18,7 @@ class Cluster(Nodes):
             flags += ["--bind-port", self.port + number, "--http-port", self.port + number]
             if number == 0:
                 self.cli("login", self.launch(0, ["aspen", "init", *flags], r"aspen-login-\S+"))
+                self.recovery_key = eventually(lambda: re.search(r"aspen-recovery-\S+", (self.home / "0.log").read_text()))[0]
             else:
                 invitation = re.search(r"aspen-invite-\S+", self.cli("cluster", "invite"))[0]
                 self.launch(number, ["aspen", "join", invitation, *flags], "until Ctrl-C")
@@ -32,7 +33,7 @@ class Cluster(Nodes):
             self.launch(number, ["aspen", "start", "--config", f"n{number}/node.toml", "--data-dir", f"n{number}"], "serving")
 
     def follow(self, source, shared, *options, **env):
-        invitation = source.cli("federation", "share", "--with", self.name, *shared.split())
+        invitation = source.cli("federation", "share", self.name, *shared.split())
         self.cli("federation", "follow", "-", *options, input=invitation, **env)
 
     def source(self, source):

@@ -2,6 +2,8 @@
 
 /// Maximum number of repositories per cluster; the row of each has up to 10 KiB, and usually 1 KiB.
 pub const MAX_REPOS: usize = 10_000;
+/// Maximum size in bytes of the name of the cluster that a mirror follows.
+pub const MAX_SOURCE_NAME_BYTES: usize = 64;
 /// Maximum number of repositories or reviews in one page of a list; up to 10 KiB each.
 pub const MAX_FORGE_PAGE: usize = 500;
 /// Maximum size in bytes of the name of a ref.

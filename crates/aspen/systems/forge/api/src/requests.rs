@@ -123,6 +123,8 @@ record! {
         /// Its creator, who may change its settings and create its protected refs with only the role `write`.
         /// That ends when an administrator sets more than the description, so such a repository has no secrets.
         pub maintainer: Option<Holder> = None::<Holder>,
+        /// The cluster that alone changes it, if it is a mirror.
+        pub mirror_of: Option<String> [crate::limits::MAX_SOURCE_NAME_BYTES] = None::<String>,
     }
 
     /// The answer to [`CreatePijulPassword`].

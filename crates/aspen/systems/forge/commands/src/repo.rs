@@ -345,7 +345,8 @@ async fn create(client: &Client, request: CreateRepo) -> Result<Outcome, Failure
         )
     };
     let notes: Vec<_> = [steps].into_iter().chain(warning(&repo)).collect();
-    let repo = RepoDetails { repo, is_pijul, channels: Vec::new(), maintainer: None };
+    let repo =
+        RepoDetails { repo, is_pijul, channels: Vec::new(), maintainer: None, mirror_of: None };
     Ok(Outcome::new(details(&repo, &addresses).json, url).with_note(notes.join("\n")))
 }
 
@@ -384,7 +385,7 @@ async fn issue(client: &Client, request: IssueToken) -> Result<Outcome, Failure>
 }
 
 fn details(
-    RepoDetails { repo, is_pijul, channels, maintainer }: &RepoDetails,
+    RepoDetails { repo, is_pijul, channels, maintainer, mirror_of }: &RepoDetails,
     addresses: &[String],
 ) -> Outcome {
     let name = &repo.name;
@@ -395,6 +396,10 @@ fn details(
     }
     let mut hidden = Vec::from_iter(repo.settings.description.is_empty().then_some("description"));
     let mut lines = Vec::new();
+    if let Some(source) = mirror_of {
+        lines.push(format!("mirror    of the cluster {source}, read-only"));
+        outcome = outcome.with("mirror_of", source);
+    }
     if *is_pijul {
         let channels: Vec<_> = channels.iter().map(Branch::as_str).collect();
         hidden.extend(["default_branch", "required_approvals", "requires_run", "secrets"]);

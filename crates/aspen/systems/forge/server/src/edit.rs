@@ -39,8 +39,6 @@ pub(crate) struct Edit {
     pub(crate) number: u64,
     /// What hooks are told.
     pub(crate) notices: Vec<Notice>,
-    /// Whether pipelines are told of the change.
-    pub(crate) starts_pipelines: bool,
     lock: Lock,
     read: RepoRow,
     /// Has read the row.
@@ -122,7 +120,6 @@ impl Edit {
             refs: Refs::new(),
             number: 0,
             notices: Vec::new(),
-            starts_pipelines: true,
             lock,
             txn,
             nonce,
@@ -130,6 +127,16 @@ impl Edit {
             events: 0,
             has_refs: false,
         })
+    }
+
+    /// The same for a change by a person, which a mirror refuses.
+    pub(crate) async fn begin_write(
+        forge: &Arc<Forge>,
+        name: &RepoName,
+        nonce: u64,
+    ) -> ApiResult<Self> {
+        let edit = Self::begin(forge, name, nonce).await?;
+        edit.row.ensure_writable().map(|()| edit)
     }
 
     /// The review of an earlier attempt of this request, if that was committed.
@@ -226,7 +233,7 @@ impl Edit {
     /// Tells pipelines of a commit. Returns whether the transaction has space for that.
     pub(crate) fn tell(&mut self, event: &Event) -> bool {
         self.events += 1;
-        if self.starts_pipelines && self.events <= MAX_EVENTS_PER_TRANSACTION {
+        if self.events <= MAX_EVENTS_PER_TRANSACTION {
             let after =
                 self.txn.written(&REPOS, &self.row.repo.name).map_or(0, |written| written.0);
             self.set(&EVENTS, &(event.repo_id, Hex(after), Hex(self.events as u64)), event);

@@ -27,6 +27,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+pub(crate) use self::transfer::record;
 use crate::limits::{
     GIT_REQUEST_TIME, MAX_LFS_ADDRESS_BYTES, MAX_LFS_BATCH_BYTES, MAX_LFS_BATCH_OBJECTS,
     MAX_LFS_OBJECT_BYTES,
@@ -106,7 +107,7 @@ async fn visitor(forge: &Forge, headers: &HeaderMap) -> ApiResult<Person> {
     })
 }
 
-fn checked_oid(oid: &str) -> ApiResult<&str> {
+pub(crate) fn checked_oid(oid: &str) -> ApiResult<&str> {
     if HEXLOWER.decode(oid.as_bytes()).is_ok_and(|hash| hash.len() == 32) {
         Ok(oid)
     } else {
@@ -114,7 +115,7 @@ fn checked_oid(oid: &str) -> ApiResult<&str> {
     }
 }
 
-fn checked_size(bytes: u64) -> ApiResult<u64> {
+pub(crate) fn checked_size(bytes: u64) -> ApiResult<u64> {
     if bytes <= MAX_LFS_OBJECT_BYTES {
         Ok(bytes)
     } else {
@@ -131,7 +132,7 @@ fn repo_name(team: &str, name: &str) -> ApiResult<RepoName> {
 }
 
 /// The data of the objects that a repository has.
-async fn find(forge: &Forge, id: RepoId, oids: &[&str]) -> ApiResult<Vec<Option<Part>>> {
+pub(crate) async fn find(forge: &Forge, id: RepoId, oids: &[&str]) -> ApiResult<Vec<Option<Part>>> {
     let keys: Vec<_> = oids.iter().map(|oid| (id, (*oid).to_owned())).collect();
     rows::values(&forge.site.store, (&rows::LFS_OBJECTS, &keys), None).await
 }
@@ -196,12 +197,15 @@ async fn batch(
     let name = repo_name(&team, &name)?;
     person.ensure(Role::Read, &name)?;
     let Batch { operation, objects, .. } = read_batch(&headers, body).await?;
-    if operation == Operation::Upload {
+    let repo = if operation == Operation::Upload {
         person.ensure(Role::Write, &name)?;
-    }
+        forge.writable_repo(&name).await?
+    } else {
+        forge.git_repo(&name).await?
+    };
     let oids =
         objects.iter().map(|pointer| checked_oid(&pointer.oid)).collect::<ApiResult<Vec<_>>>()?;
-    let found = find(&forge, forge.git_repo(&name).await?.content_id, &oids).await?;
+    let found = find(&forge, repo.content_id, &oids).await?;
     // The answer repeats the address for each object.
     if own.len() > MAX_LFS_ADDRESS_BYTES {
         return Err(invalid("the Host of the request is too long").into());

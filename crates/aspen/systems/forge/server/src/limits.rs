@@ -97,21 +97,17 @@ pub const MAX_COMPARED_BASES: usize = 32;
 /// Maximum size in bytes of the names of these files, which are arguments of git. With more, every commit of
 /// the base counts.
 pub const MAX_COMPARED_PATH_BYTES: usize = 64 << 10;
-/// Maximum number of refs that one transaction of an import from another cluster changes; each takes two
-/// writes.
-pub const MAX_IMPORTED_REFS: usize = 450;
-/// Maximum number of conflicts that one import reports; up to 600 bytes each.
-pub const MAX_IMPORT_CONFLICTS: usize = 100;
-/// Maximum number of clusters that a ref remembers having passed through; 10 bytes each.
-pub const MAX_REF_HOPS: usize = 16;
-/// Maximum size in bytes of the list of refs in an export, in memory. It holds [`MAX_REFS`] of the largest
-/// size.
-pub const MAX_EXPORT_HEADER_BYTES: u64 = 48 << 20;
+/// Maximum size in bytes of an export to another cluster: all that its mirror lacks, without LFS objects. It
+/// is a file in both clusters.
+pub const MAX_EXPORT_BYTES: u64 = 16 << 30;
+/// Maximum number of LFS objects in a repository that another cluster mirrors; about 200 bytes each in memory.
+pub const MAX_MIRRORED_LFS_OBJECTS: usize = 200_000;
+/// Maximum size in bytes of the lists in an export, in memory. It holds [`MAX_REFS`] of the largest size, and
+/// [`MAX_MIRRORED_LFS_OBJECTS`].
+pub const MAX_EXPORT_HEADER_BYTES: u64 = 64 << 20;
 /// Maximum number of objects that a follower names to its source; 20 bytes each. With more refs, some objects
 /// travel again.
 pub const MAX_SUMMARY_OBJECTS: usize = 13_000;
-/// The newest commits among these objects.
-pub const RECENT_SUMMARY_COMMITS: usize = 1_000;
 /// Maximum size in bytes of a Pijul change, which is compressed. `pijul` has all of it in memory.
 pub const MAX_PIJUL_CHANGE_BYTES: u64 = 128 << 20;
 /// Maximum size in bytes of each section of a Pijul change, unpacked. `pijul` has all three in memory.

@@ -93,10 +93,11 @@ impl Forge {
     /// A repository, with its channels if it is a Pijul repository. `NOT_FOUND` if there is none with the name.
     #[net_task::boxed]
     pub async fn details(&self, name: &RepoName) -> ApiResult<RepoDetails> {
-        let (RepoRow { repo, is_pijul, maintainer, .. }, _) =
-            self.row(name, Instant::now() + FORGE_RETRY_TIME).await?;
+        let (row, _) = self.row(name, Instant::now() + FORGE_RETRY_TIME).await?;
+        let mirror_of = row.source().map(str::to_owned);
+        let RepoRow { repo, is_pijul, maintainer, .. } = row;
         let channels = if is_pijul { self.channels(repo.content_id).await? } else { Vec::new() };
-        Ok(RepoDetails { repo, is_pijul, channels, maintainer })
+        Ok(RepoDetails { repo, is_pijul, channels, maintainer, mirror_of })
     }
 
     async fn channels(&self, content: RepoId) -> ApiResult<Vec<Branch>> {

@@ -66,7 +66,7 @@ pub(crate) struct Tip {
     /// The name inside it, if it is an annotated tag.
     inner_name: Option<String>,
     /// The commit that it is, or that it is a tag of.
-    commit: Option<Oid>,
+    pub(crate) commit: Option<Oid>,
     /// The tree that it is, or that it is a tag of.
     tree: Option<Oid>,
     has_pipeline: bool,
@@ -138,8 +138,17 @@ async fn tips(git: &Git, commands: &[Command]) -> ApiResult<Vec<Tip>> {
         .collect())
 }
 
+/// The new object of each command, unless its folders are nested too deeply.
+pub(crate) async fn checked_tips(git: &Git, commands: &[Command]) -> ApiResult<Vec<Tip>> {
+    let tips = tips(git, commands).await?;
+    let commits: Vec<_> = tips.iter().filter_map(|tip| tip.commit).collect();
+    let trees: Vec<_> = tips.iter().filter_map(|tip| tip.tree).collect();
+    depth::check(git, &commits, &trees).await?;
+    Ok(tips)
+}
+
 /// The ref that a new ref cannot exist beside: clones store `a` as a file, and `a/b` in a folder.
-fn obstacle<'e>(edit: &'e Edit, name: &str) -> Option<&'e String> {
+pub(crate) fn obstacle<'e>(edit: &'e Edit, name: &str) -> Option<&'e String> {
     let mut folders =
         name.match_indices('/').filter_map(|(at, _)| edit.refs.get_key_value(&name[..at]));
     let below = format!("{name}/");
@@ -196,20 +205,12 @@ impl Push {
     }
 
     /// The new object of each command. The check of their folders takes long, so it needs no lock.
-    pub(crate) async fn checked_tips(
-        &self,
-        commands: &[Command],
-        objects: &Objects,
-    ) -> ApiResult<Vec<Tip>> {
+    async fn checked_tips(&self, commands: &[Command], objects: &Objects) -> ApiResult<Vec<Tip>> {
         let git = match objects.git() {
             Some(git) => git.clone(),
             None => self.forge.open(&self.repo).await?.git,
         };
-        let tips = tips(&git, commands).await?;
-        let commits: Vec<_> = tips.iter().filter_map(|tip| tip.commit).collect();
-        let trees: Vec<_> = tips.iter().filter_map(|tip| tip.tree).collect();
-        depth::check(&git, &commits, &trees).await?;
-        Ok(tips)
+        checked_tips(&git, commands).await
     }
 
     /// One transaction. It takes the pack if it changes any ref.
@@ -222,7 +223,7 @@ impl Push {
         let nonce = random();
         let tips = self.checked_tips(commands, objects).await?;
         for _ in 0..MAX_EDIT_ATTEMPTS {
-            let mut edit = Edit::begin(&self.forge, &self.repo, nonce).await?;
+            let mut edit = Edit::begin_write(&self.forge, &self.repo, nonce).await?;
             if edit.row.repo.content_id != self.id {
                 return Err(conflict("the repository was removed or cleared during the push"));
             }
@@ -248,7 +249,7 @@ impl Push {
     }
 
     /// Adds the commands that are allowed to an edit, with their patches and events.
-    pub(crate) async fn plan(
+    async fn plan(
         &self,
         edit: &mut Edit,
         commands: &[Command],

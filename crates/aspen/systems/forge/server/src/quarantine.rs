@@ -103,9 +103,10 @@ impl Quarantine {
 
     /// The same for a pack that starts at the position of an open file.
     pub(crate) async fn check_file(&self, file: File) -> ApiResult<()> {
-        let seconds = file.metadata().map_err(file_error)?.len() / PACK_CHECK_BYTES_PER_SECOND;
+        let bytes = file.metadata().map_err(file_error)?.len();
+        let seconds = bytes / PACK_CHECK_BYTES_PER_SECOND;
         let free_space =
-            free_space(self.folder.path()).map_err(file_error)?.min(2 * MAX_PUSH_BYTES);
+            free_space(self.folder.path()).map_err(file_error)?.min(2 * MAX_PUSH_BYTES.max(bytes));
         let call =
             self.git.call(["index-pack", "--stdin", "--fix-thin", STRICT]).for_new_pack(free_space);
         let call = call.input_file(file).within(PACK_CHECK_TIME + Duration::from_secs(seconds));

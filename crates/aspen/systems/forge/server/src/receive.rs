@@ -32,7 +32,7 @@ const EMPTY_PACK: u64 = 32;
 
 /// The refs that a push may change, and what the node can do.
 pub(crate) async fn advertise(forge: &Arc<Forge>, name: &RepoName) -> ApiResult<Vec<u8>> {
-    let mut edit = Edit::begin(forge, name, random()).await?;
+    let mut edit = Edit::begin_write(forge, name, random()).await?;
     edit.load_refs().await?;
     // `git push --mirror` would try to delete the refs of patches.
     let mut refs = edit.refs.iter().filter(|(name, _)| !name.starts_with("refs/patches/"));

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::edit::{Edit, retry, too_many_conflicts};
 use crate::limits::{FORGE_RETRY_TIME, MAX_EDIT_ATTEMPTS};
-use crate::rows::{self, FREED_NAMES, FreedName, REFS, REMOVED, REPOS, Receipt, RepoRow};
+use crate::rows::{self, FREED_NAMES, FreedName, Origin, REFS, REMOVED, REPOS, Receipt, RepoRow};
 use crate::{ApiResult, Forge, Person, conflict, invalid, random, too_large};
 
 /// Checks a title or a description.
@@ -22,6 +22,16 @@ pub(crate) fn one_line(what: &str, text: &str) -> ApiResult<()> {
         Err(invalid(format!("the {what} must be one line without control characters")))
     } else {
         Ok(())
+    }
+}
+
+impl Edit {
+    /// Begins an empty content. The leader deletes the rows of the old one afterwards (`maintenance.rs`).
+    pub(crate) fn drop_content(&mut self) {
+        let old = self.row.repo.clone();
+        self.set(&REMOVED, &old.content_id, &old.name);
+        self.row.repo = Repo { content_id: RepoId(random()), bytes: 0, pushed_ms: None, ..old };
+        self.row.last_pack = 0;
     }
 }
 
@@ -95,6 +105,8 @@ pub(crate) async fn restore(undo: Arc<Undo>) -> ApiResult<()> {
         for id in [&mut row.repo.id, &mut row.repo.content_id] {
             id.0 = copied_id(id.0, name.as_str());
         }
+        // Under another name, a mirror is a repository of its own.
+        row.origin.take_if(|_| row.repo.name != *name);
         row.repo.name = name.clone();
         Ok(row)
     };
@@ -112,6 +124,12 @@ impl Forge {
     pub(crate) async fn git_repo(&self, name: &RepoName) -> ApiResult<Repo> {
         let (row, _) = self.row(name, Instant::now() + FORGE_RETRY_TIME).await?;
         row.ensure_git().map(|()| row.repo)
+    }
+
+    /// The same for an upload. `FORBIDDEN` for a mirror.
+    pub(crate) async fn writable_repo(&self, name: &RepoName) -> ApiResult<Repo> {
+        let (row, _) = self.row(name, Instant::now() + FORGE_RETRY_TIME).await?;
+        row.ensure_git().and(row.ensure_writable()).map(|()| row.repo)
     }
 
     /// One page of the repositories that a person may read. It may be empty and still have a next page.
@@ -140,7 +158,7 @@ impl Forge {
         name: &RepoName,
         new: &NewSettings,
         is_pijul: bool,
-        maintainer: Option<Holder>,
+        (maintainer, origin): (Option<Holder>, Option<Origin>),
         nonce: u64,
     ) -> ApiResult<Repo> {
         let mut settings = RepoSettings::default();
@@ -182,6 +200,7 @@ impl Forge {
             is_pijul,
             name_freed_ms: None,
             maintainer,
+            origin,
         };
         let create = |txn: Txn| async move {
             match txn.get(&REPOS, name).await? {
@@ -235,19 +254,12 @@ impl Forge {
     /// Gives a repository new, empty content. The leader deletes the rows of the old content afterwards.
     pub(crate) async fn clear(self: &Arc<Self>, name: &RepoName, nonce: u64) -> ApiResult<Repo> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
-            let mut edit = Edit::begin(self, name, nonce).await?;
+            let mut edit = Edit::begin_write(self, name, nonce).await?;
             if edit.receipt().is_some() {
                 return Ok(edit.row.repo);
             }
-            let old = edit.row.repo.content_id;
-            edit.set(&REMOVED, &old, name);
-            let repo = Repo {
-                content_id: RepoId(random()),
-                bytes: 0,
-                pushed_ms: None,
-                ..edit.row.repo.clone()
-            };
-            (edit.row.repo, edit.row.last_pack) = (repo.clone(), 0);
+            edit.drop_content();
+            let repo = edit.row.repo.clone();
             if edit.commit(&mut None).await? {
                 return Ok(repo);
             }

@@ -98,7 +98,7 @@ impl Forge {
         nonce: u64,
     ) -> ApiResult<Summary> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
-            let mut edit = Edit::begin(self, repo, nonce).await?;
+            let mut edit = Edit::begin_write(self, repo, nonce).await?;
             if let Some(number) = edit.receipt() {
                 return Ok(edit.load(ReviewKind::Issue, number).await?.review.summary);
             }
@@ -118,7 +118,7 @@ impl Forge {
         nonce: u64,
     ) -> ApiResult<Summary> {
         for _ in 0..MAX_EDIT_ATTEMPTS {
-            let mut edit = Edit::begin(self, &request.repo, nonce).await?;
+            let mut edit = Edit::begin_write(self, &request.repo, nonce).await?;
             if let Some(number) = edit.receipt() {
                 return Ok(edit.load(ReviewKind::Patch, number).await?.review.summary);
             }
@@ -144,7 +144,7 @@ impl Forge {
         let credential = person.token()?.1;
         let editor = Editor { actor, is_admin: person.may(Role::Admin, &request.repo) };
         for _ in 0..MAX_EDIT_ATTEMPTS {
-            let mut edit = Edit::begin(self, &request.repo, nonce).await?;
+            let mut edit = Edit::begin_write(self, &request.repo, nonce).await?;
             let mut loaded = edit.load(request.kind, request.number).await?;
             if edit.receipt().is_some() {
                 return Ok(loaded.review.summary);

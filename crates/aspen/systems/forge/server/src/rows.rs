@@ -4,6 +4,7 @@
 use aspen_api::kv::{BatchRead, Consistency};
 use aspen_api::{KeyValueStore, Revision, Scope, record};
 use aspen_auth::{TokenId, revocation_key};
+use aspen_forge::limits::MAX_SOURCE_NAME_BYTES;
 use aspen_forge::{
     Branch, Holder, NEWS, Oid, PijulHash, Repo, RepoId, RepoName, ReviewKind, SignedChange, Summary,
 };
@@ -12,7 +13,7 @@ use aspen_table::{AnyTable, Column, Hex, PartRole, Row, RowKey, Scan, Table};
 use net_blobs::{BlobHash, Part};
 
 use crate::edit::retry;
-use crate::limits::{MAX_REF_HOPS, REMEMBERED_EDITS};
+use crate::limits::REMEMBERED_EDITS;
 use crate::person::Actor;
 use crate::pijul::{ChannelState, LogEntry, PasswordRow};
 use crate::{ApiResult, EVENTS};
@@ -39,6 +40,7 @@ pub const REPOS: Table<RepoName, RepoRow> =
             Column::date("created_ms", |_, row| Some(row.repo.created_ms)),
             Column::date("pushed_ms", |_, row| row.repo.pushed_ms),
             Column::text("kind", |_, row| if row.is_pijul { "pijul" } else { "git" }.into()),
+            Column::optional_text("mirror_of", |_, row| row.source().map(str::to_owned)),
         ])
         .aliases(|name, RepoRow { repo, .. }| {
             [repo.id, repo.content_id].map(|id| (id.to_string(), name.to_string())).into()
@@ -94,12 +96,6 @@ pub(crate) const PIJUL_LOG: Table<(RepoId, Hex), LogEntry> =
 /// By the id of the repository, and the user name in its address.
 pub(crate) const PIJUL_PASSWORDS: Table<(RepoId, String), PasswordRow> =
     Table::new("pijul_passwords", "forge:pijul-password/{}/{}").part_of(KIND, PartRole::Contents);
-/// The clusters that a repository was imported from, each by its name as a pusher.
-pub(crate) const SOURCES: Table<(RepoId, Holder), SourceRow> =
-    Table::new("repo_sources", "forge:source/{}/{}").part_of(KIND, PartRole::Contents);
-/// The refs of these clusters.
-pub(crate) const SOURCE_REFS: Table<(RepoId, Holder, String), SourceRefRow> =
-    Table::new("source_refs", "forge:source-ref/{}/{}/{}").part_of(KIND, PartRole::Contents);
 /// By the number of the review and the id of the change.
 pub(crate) const CHANGES: Table<(RepoId, Hex, String), SignedChange> =
     Table::new("review_changes", "forge:change/{}/{}/{}").part_of(KIND, PartRole::Contents);
@@ -126,8 +122,6 @@ pub(crate) const TABLES: &[&dyn AnyTable] = &[
     &PIJUL_CHANNELS,
     &PIJUL_LOG,
     &PIJUL_PASSWORDS,
-    &SOURCES,
-    &SOURCE_REFS,
     &CHANGES,
     &ISSUES,
     &PATCHES,
@@ -177,6 +171,20 @@ record! {
         pub name_freed_ms: Option<u64> = None::<u64>,
         /// See [`RepoDetails::maintainer`](aspen_forge::requests::RepoDetails::maintainer).
         pub maintainer: Option<Holder> = None::<Holder>,
+        /// Set if it was copied from another cluster.
+        pub origin: Option<Origin> = None::<Origin>,
+    }
+
+    /// Where the copy of a repository comes from.
+    pub struct Origin {
+        /// The id of the repository in the cluster that created it. All copies have the same.
+        pub id: RepoId,
+        /// The cluster that alone changes this mirror; absent once it is promoted.
+        pub source: Option<String> [MAX_SOURCE_NAME_BYTES],
+        /// The version of the repository after the last import.
+        pub version: u64,
+        /// The source's content that the mirror copies. `repo clear` there begins another.
+        pub content: RepoId,
     }
 
     /// The name of a removed repository.
@@ -191,31 +199,6 @@ record! {
         pub oid: Oid,
         /// The user who set it. A patch that somebody else opens for the branch has this person's rights.
         pub pusher: Actor,
-    }
-
-    /// The last import from a cluster.
-    #[derive(Default)]
-    pub struct SourceRow {
-        /// The version of the repository after it.
-        pub version: u64,
-        /// The default branch, if this cluster chose it.
-        pub default_branch: Option<Branch>,
-        /// The source's [`since`](aspen_part::SourceId::since).
-        pub since: u64,
-        /// The id of the source's content.
-        pub copy: Option<RepoId>,
-    }
-
-    /// A ref of another cluster, as the last import saw it.
-    pub struct SourceRefRow {
-        /// Its object, which this repository has too.
-        pub oid: Oid,
-        /// False while it conflicts with the local ref.
-        pub is_merged: bool,
-        /// The copies that the last value taken from this cluster passed through, by the ids of their content.
-        pub route: Vec<RepoId> [MAX_REF_HOPS],
-        /// Whether that value built on a value from elsewhere, which a rewind or a deletion would lose.
-        pub has_other_commits: bool,
     }
 
     /// The open patch of a branch.
@@ -252,8 +235,6 @@ pub(crate) async fn clear(store: &AnyStore, id: RepoId) -> ApiResult<()> {
     PIJUL_CHANNELS.scan().under(&id).clear(store).await?;
     PIJUL_CHANGES.scan().under(&id).clear(store).await?;
     PIJUL_PASSWORDS.scan().under(&id).clear(store).await?;
-    SOURCES.scan().under(&id).clear(store).await?;
-    SOURCE_REFS.scan().under(&id).clear(store).await?;
     CHANGES.scan().under(&id).clear(store).await?;
     ISSUES.scan().under(&id).clear(store).await?;
     PATCHES.scan().under(&id).clear(store).await?;
@@ -342,6 +323,7 @@ mod tests {
             is_pijul: false,
             name_freed_ms: None,
             maintainer: None,
+            origin: None,
         };
         let bytes = b"\x03a/b\x01\x02\x01d\x01m\x01\x01m\x03\x01\x01v\x01\x02\x04\x01\x05\x06\x07\x08\x09\x0a\x0b\x01\x0c\x0d";
         assert_eq!(row.to_bytes(), bytes[..]);

@@ -81,7 +81,13 @@ fn repo_routes(forge: &Arc<Forge>) -> Routes {
                 request.settings.secrets = Some(SecretsFor::None);
             }
             forge
-                .create(&request.name, &request.settings, request.is_pijul, writer, nonce(&caller))
+                .create(
+                    &request.name,
+                    &request.settings,
+                    request.is_pijul,
+                    (writer, None),
+                    nonce(&caller),
+                )
                 .await
         })
         .on(forge, |forge, caller, request: ConfigureRepo| async move {

@@ -118,7 +118,7 @@ impl Visit {
         let name = format!("{team}/{}", name.strip_suffix(".git").unwrap_or(name));
         let name = name.parse::<RepoName>().map_err(|error| not_found(error.to_string()))?;
         person.ensure(Role::Read, &name)?;
-        let RepoDetails { repo, is_pijul, channels, maintainer } =
+        let RepoDetails { repo, is_pijul, channels, maintainer, .. } =
             pages.forge.details(&name).await?;
         Ok(Self {
             repo,

@@ -9,14 +9,17 @@ use serde_json::{Value, json};
 
 pub(super) const SOURCE: Columns<SourceStatus> = columns!(|it| {
     name "SOURCE": it.name,
-    state: it.state.name(),
-    lag_ms: it.lag_ms,
+    state: it.standing.state.name(),
+    lag_ms: it.standing.lag_ms,
+    lag_revisions "REVISIONS": it.standing.lag_revisions,
+    lag_bytes "BYTES": it.standing.lag_bytes,
     last_contact_ms: it.contact_ms,
     keys: it.keys,
-    conflicts: it.conflicts,
+    conflicts: it.standing.conflicts,
     priority: it.priority,
     under: it.under.to_string(),
     followed: Item::list(&it.items);
+    withheld: items(&it.withheld),
     key: it.key.to_string(),
     items: items(&it.items),
     forwards: it.forwards,
@@ -28,13 +31,19 @@ pub(super) const SOURCE: Columns<SourceStatus> = columns!(|it| {
 
 const FOLLOWER: Columns<ShareStatus> = columns!(|it| {
     name "FOLLOWER": it.name,
-    state: match it.key {
-        Some(_) => "accepted",
-        None if it.is_expired => "expired",
-        None => "invited",
+    state: match (it.standing, it.key) {
+        (Some(standing), _) => standing.state.name(),
+        (None, Some(_)) => "silent",
+        (None, None) if it.is_expired => "expired",
+        (None, None) => "invited",
     },
+    lag_ms: it.standing.and_then(|it| it.lag_ms),
+    lag_revisions "REVISIONS": it.standing.and_then(|it| it.lag_revisions),
+    lag_bytes "BYTES": it.standing.and_then(|it| it.lag_bytes),
     last_contact_ms: it.contact_ms,
+    conflicts: it.standing.map(|it| it.conflicts),
     shared: Item::list(&it.items);
+    withheld: items(&it.withheld),
     key: it.key.map(|key| key.to_string()),
     items: items(&it.items),
 });
@@ -49,15 +58,43 @@ pub(super) fn items(items: &[Item]) -> Value {
 /// What an operator should know beyond the table.
 pub(super) fn notes(it: &SourceStatus) -> Vec<String> {
     let counts = [
-        (it.conflicts, "conflicts", "See: aspen federation conflicts"),
-        (it.skipped, "skipped changes", "The leader's log names keys that cannot be copied"),
+        (it.standing.conflicts, "conflicts", "See: aspen federation conflicts"),
+        (
+            it.skipped,
+            "skipped changes",
+            "The leader's log names the keys. \"aspen federation resume\" tries again",
+        ),
         (it.split, "split transactions", "They were too large for one step"),
     ];
     let counts = counts
         .into_iter()
         .filter(|it| it.0 > 0)
         .map(|(count, what, advice)| format!("{what}: {count}. {advice}"));
-    it.error.clone().into_iter().chain(counts).map(|note| format!("{}: {note}", it.name)).collect()
+    let withheld = it.withheld.first().map(|_| {
+        format!(
+            "it does not pass on the {} that it follows in a third cluster. To get them, follow that cluster",
+            Item::list(&it.withheld)
+        )
+    });
+    let all = it.error.clone().into_iter().chain(counts).chain(withheld);
+    all.map(|note| format!("{}: {note}", it.name)).collect()
+}
+
+/// The warning for a share that reaches keys of a third cluster.
+pub(super) fn share_note(it: &ShareStatus) -> Option<String> {
+    it.withheld.first().map(|_| {
+        format!(
+            "{0} gets only this cluster's own {1}. Followed keys are not passed on; for them, {0} must follow their source",
+            it.name,
+            Item::list(&it.withheld)
+        )
+    })
+}
+
+/// A list of conflicts below a title.
+pub(super) fn lines(list: &ConflictList) -> impl Iterator<Item = String> {
+    let lines = list.conflicts.iter().map(|it| format!("  {}: {}", it.what, it.why));
+    lines.chain(list.is_truncated.then(|| "  and more".to_owned()))
 }
 
 /// People get two tables, and programs one document.
@@ -80,7 +117,8 @@ pub(super) fn status(printer: &Printer, all: &FederationStatus) -> Result<Outcom
         write_text(if index == 0 { "" } else { "\n" })?;
         printer.result(&table.json, &table.text)?;
     }
-    all.sources.iter().flat_map(notes).for_each(|note| printer.warn(&note));
+    let of_shares = all.shares.iter().filter_map(share_note);
+    all.sources.iter().flat_map(notes).chain(of_shares).for_each(|note| printer.warn(&note));
     Ok(Outcome::written())
 }
 

@@ -2,14 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use aspen_api::ErrorCode::{Compacted, Forbidden, Unauthorized};
-use aspen_api::{KeyValueStore, SecretText};
+use aspen_api::ErrorCode::{Compacted, Forbidden, NotFound, Unauthorized};
+use aspen_api::KeyValueStore;
 use aspen_federation::ItemKind::{Document, Keys, Repo};
 use aspen_plugin_api::Call;
 use aspen_plugin_api::requests::CallPlugin;
 
 use super::*;
-use crate::protocol::{Page, Read, Versions};
+use crate::protocol::{Page, Read, ReadItems, Wanted};
 use crate::rows::{SHARES, ShareRow};
 use crate::service::Federation;
 use crate::tests::{invitation, item, key, store};
@@ -30,7 +30,8 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
         let (via, lineage, contact_ms, announcement) = Default::default();
         let row = ShareRow {
             items,
-            named: Vec::new(),
+            standing: None,
+            receipts: Vec::new(),
             since: revision,
             via,
             secret,
@@ -50,21 +51,32 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
             .connect(&PeerAddr::direct(site.mesh.entity_id(), site.mesh.local_addr()))
             .await
             .unwrap();
-        Link { socket: Arc::new(socket), invitation: invitation.clone(), member: peer, peer }
+        Link {
+            socket: Arc::new(socket),
+            invitation: invitation.clone(),
+            member: peer,
+            peer,
+            seen: Mutex::default(),
+        }
     };
     let keys =
         |prefix, read| Question::Keys { items: vec![item(Keys, prefix)], generation: None, read };
-    let list = |prefix| keys(prefix, Read::List { revision: None, after: Some(key("a")) });
-    let hello = |secret: &str| Question::Hello {
-        secret: SecretText::new(secret.into()),
+    let list = |prefix| {
+        keys(prefix, Read::List { has_digests: false, revision: None, after: Some(key("a")) })
+    };
+    let hello = || Question::Hello {
+        standing: None,
+        receipts: Vec::new(),
         announcement: Announcement::default(),
     };
+    let open = |wanted| Question::Open { wanted };
     let refusal = async |link: &Link, question| link.ask::<Page>(question).await.unwrap_err().code;
 
     let mut own = link(&follower, &follower).await;
-    for (expires_ms, question) in
-        [(u64::MAX, list("k/a")), (u64::MAX, hello("guess")), (0, hello("secret"))]
+    for (expires_ms, secret, question) in
+        [(u64::MAX, "secret", list("k/a")), (u64::MAX, "guess", hello()), (0, "secret", hello())]
     {
+        own.invitation.secret = SecretText::new(secret.into());
         share(None, expires_ms).await;
         assert_eq!(refusal(&own, question).await, Unauthorized);
     }
@@ -75,12 +87,18 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
         (list("_sys:"), Forbidden),
         (keys("k/a", Read::Fetch { revision, keys: vec![key("k/b")] }), Forbidden),
         (keys("k/a", Read::Fetch { revision: earlier, keys: vec![key("k/a")] }), Compacted),
-        (Question::LargeValue { key: key("k/b"), revision }, Forbidden),
-        (Question::Export { item: item(Repo, "k/a"), summary: Bytes::new() }, Forbidden),
+        (open(Wanted::LargeValue { key: key("k/b"), reference: Bytes::new() }), Forbidden),
+        (open(Wanted::Export { item: item(Repo, "k/a"), summary: Bytes::new() }), Forbidden),
+        (open(Wanted::Attachment { item: item(Repo, "k/a"), id: "0".into() }), Forbidden),
+        (Question::Refs { item: item(Repo, "k/a"), after: String::new() }, Forbidden),
         (
-            Question::Versions {
-                items: vec![item(Document, "k/a")],
-                known: Versions { revisions: vec![] },
+            Question::Range { label: Bytes::new(), hash: Bytes::new(), offset: 0, bytes: 1 },
+            NotFound,
+        ),
+        (
+            Question::Items {
+                items: vec![item(Document, "k/")],
+                read: ReadItems::List { after: None },
             },
             Forbidden,
         ),
@@ -92,7 +110,7 @@ async fn a_hostile_follower_reads_nothing_outside_its_share() {
     ] {
         assert_eq!(refusal(&own, question.clone()).await, code, "{question:?}");
     }
-    assert_eq!(refusal(&link(&outsider, &outsider).await, hello("secret")).await, Unauthorized);
+    assert_eq!(refusal(&link(&outsider, &outsider).await, hello()).await, Unauthorized);
     assert_eq!(refusal(&link(&outsider, &follower).await, list("k/a")).await, Forbidden);
     // A source that signs with another key than the invitation's is not believed.
     own.invitation.key = outsider.entity_id();

@@ -2,12 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::io::{Read, Write};
+
+use aspen_forge::Branch;
 use aspen_forge::requests::NewSettings;
 use aspen_kv::{MemoryStore, Store};
 use tempfile::NamedTempFile;
 
 use super::*;
-use crate::limits::MAX_IMPORTED_REFS;
+use crate::limits::MAX_REFS_PER_TRANSACTION;
 use crate::person::Actor;
 use crate::push::{Command, Push};
 use crate::quarantine::Quarantine;
@@ -98,18 +101,17 @@ impl Cluster {
         file
     }
 
-    async fn import(&self, file: &NamedTempFile) -> ApiResult<Vec<String>> {
-        self.0.import(REPO, SourceId { name: "other", since: 1 }, file.path()).await
+    async fn import(&self, file: &NamedTempFile) -> ApiResult<()> {
+        self.0.import(REPO, "other", file.path()).await
     }
 
-    /// Returns the number of conflicts, and checks that a second import changes nothing.
-    async fn follow(&self, source: &Self) -> usize {
+    /// Also checks that a second import changes nothing.
+    async fn follow(&self, source: &Self) {
         let file = self.fetch(source).await;
-        let conflicts = self.import(&file).await.unwrap();
+        self.import(&file).await.unwrap();
         let row = self.edit().await.row;
         self.import(&file).await.unwrap();
         assert_eq!(self.edit().await.row, row);
-        conflicts.len()
     }
 }
 
@@ -120,11 +122,12 @@ async fn pair() -> (Cluster, Cluster, Oid) {
     paris
         .0
         .0
-        .create(&REPO.parse().unwrap(), &NewSettings::default(), false, None, 1)
+        .create(&REPO.parse().unwrap(), &NewSettings::default(), false, (None, None), 1)
         .await
         .unwrap();
     let first = paris.commit_with(MAIN, "", &[]).await;
-    assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (0, Some(first)));
+    berlin.follow(&paris).await;
+    assert_eq!(berlin.get(MAIN).await, Some(first));
     (paris, berlin, first)
 }
 
@@ -135,126 +138,89 @@ async fn packed_objects(file: &NamedTempFile) -> u8 {
 }
 
 #[tokio::test]
-async fn a_copy_follows_rewrites_deletions_and_the_default_branch() {
+async fn a_mirror_is_cleared_with_its_source() {
+    let (paris, berlin, leaked) = pair().await;
+    let stale = berlin.fetch(&paris).await;
+    paris.0.0.clear(&REPO.parse().unwrap(), random()).await.unwrap();
+    let clean = paris.commit_with(MAIN, "", &[]).await;
+    berlin.follow(&paris).await;
+    assert!(berlin.import(&stale).await.is_err());
+    assert_eq!((berlin.get(MAIN).await, berlin.has(leaked).await), (Some(clean), false));
+}
+
+#[tokio::test]
+async fn a_protected_mirror_follows_rewrites_deletions_and_the_default_branch() {
     let (paris, berlin, first) = pair().await;
+    let protect = vec!["main".parse().unwrap(), "topic".parse().unwrap()];
+    let protect_tags = vec!["v*".parse().unwrap()];
+    berlin.configure(NewSettings { protect, protect_tags, ..Default::default() }).await;
     for _ in 0..2 {
         let commit = paris.commit(TOPIC, first).await;
         paris.set(TAG, Some(commit)).await;
         assert_eq!(packed_objects(&berlin.fetch(&paris).await).await, 4);
-        assert_eq!(berlin.follow(&paris).await, 0);
+        berlin.follow(&paris).await;
         assert_eq!(berlin.edit().await.refs, paris.edit().await.refs);
     }
     paris
         .configure(NewSettings { default_branch: "topic".parse().ok(), ..Default::default() })
         .await;
-    paris.set(MAIN, None).await;
-    assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (0, None));
+    berlin.follow(&paris).await;
     assert_eq!(berlin.edit().await.row.repo.settings.default_branch.as_str(), "topic");
-}
-
-#[tokio::test]
-async fn local_changes_stay_and_a_merge_ends_the_conflict() {
-    let (paris, berlin, first) = pair().await;
-    let ours = berlin.commit(MAIN, first).await;
-    assert_eq!(berlin.follow(&paris).await, 0);
-    let theirs = paris.commit(MAIN, first).await;
-    for _ in 0..2 {
-        assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (1, Some(ours)));
-        assert_eq!(packed_objects(&berlin.fetch(&paris).await).await, 0);
-    }
-    let merge = berlin.commit_with(MAIN, &format!("parent {ours}\nparent {theirs}\n"), &[]).await;
-    assert_eq!((berlin.follow(&paris).await, berlin.get(MAIN).await), (0, Some(merge)));
-    assert_eq!((paris.follow(&berlin).await, paris.get(MAIN).await), (0, Some(merge)));
-    berlin.set(TAG, Some(first)).await;
-    for value in [Some(merge), None] {
-        paris.set(TAG, value).await;
-        assert_eq!((berlin.follow(&paris).await, berlin.get(TAG).await), (1, Some(first)));
+    paris.set(MAIN, None).await;
+    berlin.follow(&paris).await;
+    assert_eq!(berlin.get(MAIN).await, None);
+    // The commits have a pipeline, which only the source runs.
+    for (cluster, has_events) in [(paris, true), (berlin, false)] {
+        let events = EVENTS.scan().keys(&cluster.0.0.site.store, 1).await.unwrap();
+        assert_eq!(events.len(), usize::from(has_events));
     }
 }
 
 #[tokio::test]
-async fn a_namesake_of_the_source_or_of_its_repository_overwrites_nothing() {
-    for is_same_repo in [false, true] {
-        let (paris, berlin, first) = pair().await;
-        paris.set(TAG, Some(first)).await;
-        berlin.follow(&paris).await;
-        paris.set(TAG, None).await;
-        let before = berlin.edit().await.refs;
-        let (source, since) = if is_same_repo { (paris, 2) } else { (pair().await.0, 1) };
-        source.commit_with(MAIN, "", &[]).await;
-        for _ in 0..2 {
-            let file = berlin.fetch(&source).await;
-            let conflicts = berlin
-                .0
-                .import(REPO, SourceId { name: "other", since }, file.path())
-                .await
-                .unwrap();
-            assert_eq!((conflicts.len(), &berlin.edit().await.refs), (1, &before));
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_source_cannot_drop_local_commits_that_it_has_built_on() {
+async fn an_export_changes_only_the_mirror_of_its_repository() {
     let (paris, berlin, first) = pair().await;
-    let ours = berlin.commit(TOPIC, first).await;
-    paris.follow(&berlin).await;
-    let theirs = paris.commit(TOPIC, ours).await;
-    assert_eq!(berlin.follow(&paris).await, 0);
-    paris.set(TOPIC, None).await;
-    assert_eq!((berlin.follow(&paris).await, berlin.get(TOPIC).await), (1, Some(theirs)));
-}
-
-#[tokio::test]
-async fn a_protected_branch_is_a_conflict() {
-    let (paris, berlin, first) = pair().await;
-    let protect = vec!["main".parse().unwrap(), "topic".parse().unwrap()];
-    berlin.configure(NewSettings { protect, ..Default::default() }).await;
-    paris.set(TOPIC, Some(paris.commit(MAIN, first).await)).await;
-    assert_eq!(berlin.follow(&paris).await, 2);
-    assert_eq!(berlin.edit().await.refs, [(MAIN.to_owned(), first)].into());
-}
-
-#[tokio::test]
-async fn an_echo_undoes_no_commit_rewind_or_deletion() {
-    let (paris, berlin, first) = pair().await;
-    let second = paris.commit(MAIN, first).await;
-    let third = paris.commit(MAIN, second).await;
-    for value in [Some(third), Some(first), None] {
-        paris.set(TOPIC, Some(second)).await;
-        berlin.follow(&paris).await;
-        let echo = paris.fetch(&berlin).await;
-        paris.set(TOPIC, value).await;
-        let row = paris.edit().await.row;
-        assert!(paris.import(&echo).await.unwrap().is_empty());
-        assert_eq!((berlin.follow(&paris).await, paris.follow(&berlin).await), (0, 0));
-        assert_eq!((paris.edit().await.row, berlin.get(TOPIC).await), (row, value));
-    }
+    let (rome, ..) = pair().await;
+    paris.commit(MAIN, first).await;
+    let from_paris = berlin.fetch(&paris).await;
+    let refusals = [
+        rome.import(&from_paris).await,
+        berlin.import(&berlin.fetch(&rome).await).await,
+        berlin.0.import(REPO, "third", from_paris.path()).await,
+        berlin.0.promote(REPO).await.and(berlin.import(&from_paris).await),
+    ];
+    assert_eq!(refusals.map(|it| it.unwrap_err().code), [ErrorCode::Conflict; 4]);
+    assert_eq!(berlin.get(MAIN).await, Some(first));
+    berlin.commit(MAIN, first).await;
 }
 
 #[tokio::test]
 async fn old_values_of_the_source_do_not_return() {
     let (paris, berlin, first) = pair().await;
     let stale = berlin.fetch(&paris).await;
-    paris.commit(TOPIC, first).await;
+    let second = paris.commit(MAIN, first).await;
     berlin.follow(&paris).await;
-    assert_eq!(berlin.import(&stale).await.unwrap_err().code, ErrorCode::Conflict);
-    berlin.set(TOPIC, None).await;
-    assert_eq!((berlin.follow(&paris).await, berlin.get(TOPIC).await), (0, None));
+    berlin.import(&stale).await.unwrap_err();
+    assert_eq!(berlin.get(MAIN).await, Some(second));
 }
 
 #[tokio::test]
-async fn an_import_starts_no_pipeline_even_for_a_patch_that_it_moves() {
-    let (paris, berlin, first) = pair().await;
-    paris.commit(TOPIC, first).await;
-    berlin.follow(&paris).await;
-    let options = ["patch=Fix", "base=topic", "ci=skip"].map(String::from);
-    berlin.commit_with("refs/heads/fix", &format!("parent {first}\n"), &options).await;
-    paris.set(TOPIC, None).await;
-    assert_eq!(berlin.follow(&paris).await, 0);
-    for (cluster, count) in [(paris, 2), (berlin, 0)] {
-        assert_eq!(EVENTS.scan().keys(&cluster.0.0.site.store, 9).await.unwrap().len(), count);
+async fn a_mirror_takes_only_the_true_bytes_of_the_lfs_objects_that_it_lacks() {
+    const OID: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    let (paris, berlin, _) = pair().await;
+    let (data, _hold) = paris.0.0.store_blob(&b"abc"[..], None).await.unwrap();
+    let repo = paris.edit().await.row.repo;
+    lfs::record(&paris.0.0, &repo, OID, data).await.unwrap();
+    let export = berlin.fetch(&paris).await;
+    let missing = async || berlin.0.prepare(REPO, "other", export.path()).await.unwrap();
+    let file = NamedTempFile::new().unwrap();
+    for (content, is_true) in [("abd", false), ("abc", true)] {
+        assert_eq!(missing().await, [Attachment { id: OID.into(), bytes: 3 }]);
+        std::fs::write(&file, content).unwrap();
+        let imported = berlin.0.import_attachment(REPO, "other", OID, file.path()).await;
+        assert_eq!(imported.is_ok(), is_true);
     }
+    assert_eq!(missing().await, []);
+    assert_eq!(Header::read(berlin.fetch(&paris).await.path()).await.unwrap().0.lfs, []);
 }
 
 #[tokio::test]
@@ -273,7 +239,7 @@ async fn patches_and_notes_stay_at_the_source() {
 async fn one_ref_more_than_a_transaction_holds_arrives() {
     let (paris, berlin, first) = pair().await;
     let tag = |number| Command { old: None, new: Some(first), name: format!("{TAG}.{number}") };
-    paris.push(&(0..=MAX_IMPORTED_REFS).map(tag).collect::<Vec<_>>(), &[], None).await;
+    paris.push(&(0..=MAX_REFS_PER_TRANSACTION).map(tag).collect::<Vec<_>>(), &[], None).await;
     let version = berlin.edit().await.row.version;
     berlin.follow(&paris).await;
     assert_eq!(berlin.edit().await.refs, paris.edit().await.refs);
@@ -294,30 +260,33 @@ async fn hostile_exports_and_summaries_are_rejected() {
     }
     let hidden = ["refs/patches/1/head", "refs/notes/a", "refs/replace/a", "refs/heads/--all"];
     for (name, oid) in hidden.map(|name| (name, first)).into_iter().chain([(MAIN, Oid([7; 20]))]) {
-        let refs = vec![ExportedRef { name: name.parse().unwrap(), oid, route: vec![] }];
+        let refs = vec![ExportedRef { name: name.parse().unwrap(), oid }];
         let mut out = Header { refs, ..header.clone() }.write(file.path()).await.unwrap();
         out.write_all(&bytes[4 + header.to_bytes().len()..]).unwrap();
         assert_eq!(berlin.import(&file).await.unwrap_err().code, ErrorCode::InvalidRequest);
     }
     assert_eq!(berlin.edit().await.row, row);
     assert!(paris.0.export(REPO, "--all\n".into(), file.path()).await.is_err());
-    assert!(paris.0.row("../app").is_err());
+    assert!(paris.0.local_name("", "../app").is_err());
 }
 
 #[test]
 fn encodings_keep_their_bytes() {
     let oid = Oid([9; 20]);
-    let route = vec![RepoId(3)];
     let branch = "m".parse::<Branch>().unwrap();
     let around = |start: &[u8], end: &[u8]| [start, &oid.0, end].concat();
-    assert_eq!(CopySummary { version: 2, objects: vec![oid] }.to_bytes(), around(&[2, 1], &[]));
-    let row =
-        rows::SourceRefRow { oid, is_merged: true, route: route.clone(), has_other_commits: false };
-    assert_eq!(row.to_bytes(), around(&[], &[1, 1, 3, 0]));
-    let row =
-        rows::SourceRow { version: 2, default_branch: Some(branch.clone()), since: 3, copy: None };
-    assert_eq!(row.to_bytes(), b"\x02\x01\x01m\x03\0"[..]);
-    let refs = vec![ExportedRef { name: branch.to_ref(), oid, route }];
-    let header = Header { copy: RepoId(1), follower_version: 2, default_branch: branch, refs };
-    assert_eq!(header.to_bytes(), around(b"\x01\x02\x01m\x01\x0crefs/heads/m", &[1, 3]));
+    let content = RepoId(4);
+    let summary =
+        CopySummary { version: 2, objects: vec![oid], lfs: vec![5], content: Some(content) };
+    assert_eq!(summary.to_bytes(), around(&[2, 1], &[1, 5, 1, 4]));
+    let origin = rows::Origin { id: RepoId(1), source: Some("s".into()), version: 2, content };
+    assert_eq!(origin.to_bytes(), b"\x01\x01\x01s\x02\x04"[..]);
+    let refs = vec![ExportedRef { name: branch.to_ref(), oid }];
+    let lfs = vec![LfsObject { oid: "f".into(), bytes: 3 }];
+    let header =
+        Header { id: RepoId(1), follower_version: 2, default_branch: branch, refs, lfs, content };
+    assert_eq!(
+        header.to_bytes(),
+        around(b"\x01\x02\x01m\x01\x0crefs/heads/m", b"\x01\x01f\x03\x04")
+    );
 }

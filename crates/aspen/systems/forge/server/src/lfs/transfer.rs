@@ -18,15 +18,17 @@ use crate::{ApiResult, Forge, Person, conflict, rows};
 
 type Named = Path<(String, String, String)>;
 
-/// Writes the row of an object, unless its repository was removed. The repository's own row stays as it is, so
-/// uploads do not overtake each other.
-async fn record(forge: &Forge, repo: &Repo, oid: &str, data: Part) -> ApiResult<()> {
+/// Writes the row of an object, unless its repository was removed. The repository's own row is written again,
+/// since mirrors in other clusters watch it.
+pub(crate) async fn record(forge: &Forge, repo: &Repo, oid: &str, data: Part) -> ApiResult<()> {
+    let _lock = forge.lock(&repo.name).await;
     for _ in 0..MAX_EDIT_ATTEMPTS {
         let (row, txn) = forge.row(&repo.name, Instant::now() + FORGE_RETRY_TIME).await?;
         if row.repo.content_id != repo.content_id {
             return Err(conflict("the repository was removed or cleared during the upload"));
         }
         txn.set(&rows::LFS_OBJECTS, &(repo.content_id, oid.to_owned()), &data);
+        txn.set(&rows::REPOS, &repo.name, &row);
         if retry(|| txn.commit()).await? {
             return Ok(());
         }
@@ -45,7 +47,12 @@ async fn admit(
     let name = repo_name(team, name)?;
     person.ensure(role, &name)?;
     checked_oid(oid)?;
-    Ok((forge.git_repo(&name).await?, person))
+    let repo = if role == Role::Write {
+        forge.writable_repo(&name).await?
+    } else {
+        forge.git_repo(&name).await?
+    };
+    Ok((repo, person))
 }
 
 pub(super) async fn upload(

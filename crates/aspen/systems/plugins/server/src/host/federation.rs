@@ -16,11 +16,11 @@ impl InstanceHost {
         let sources = self.ask(&GetFederation {})?.sources.into_iter();
         let sources = sources.map(|source| FederationSource {
             name: source.name,
-            state: source.state.name().to_owned(),
+            state: source.standing.state.name().to_owned(),
             priority: source.priority,
-            lag_ms: source.lag_ms,
+            lag_ms: source.standing.lag_ms,
             contact_ms: source.contact_ms,
-            conflicts: source.conflicts,
+            conflicts: source.standing.conflicts,
         });
         answer(&sources.collect::<Vec<_>>())
     }

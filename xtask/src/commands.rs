@@ -60,8 +60,10 @@ pub(crate) fn clippy(repo: &Repo) -> Result<Vec<Violation>, String> {
 
 /// `cargo doc` over the workspace with warnings denied.
 pub(crate) fn doc(repo: &Repo) -> Result<Vec<Violation>, String> {
-    let mut command =
-        cargo(&repo.root, &["doc", "--quiet", "--locked", "--workspace", "--no-deps"]);
+    let mut command = cargo(
+        &repo.root,
+        &["doc", "--quiet", "--locked", "--workspace", "--no-deps", "--keep-going"],
+    );
     command.env("RUSTDOCFLAGS", "-D warnings");
     // With the settings of `cargo clippy -- -D warnings`, Cargo takes the crates that clippy has checked, and
     // does not check all of them again. If clippy changes these settings, this only takes a minute longer.

@@ -1,8 +1,8 @@
 //! Encryption of a data folder: one key file protects all that storage writes below the folder.
 //!
-//! A folder is encrypted if it has the file [`KEYRING`]. [`FsDisk`](crate::FsDisk), [`read`] and [`write`] look
-//! for that file in the folders above their path. So no storage needs a key as an argument, and none can forget
-//! it. `docs/design/encryption.md` gives the reasons and the layouts.
+//! A folder is encrypted if it has the file [`KEYRING`]. [`FsDisk`](crate::FsDisk), [`read`] and [`write()`]
+//! look for that file in the folders above their path. So no storage needs a key as an argument, and none
+//! can forget it. `docs/design/encryption.md` gives the reasons and the layouts.
 //!
 //! Invariants:
 //! - Nothing below an encrypted folder is opened without the right key. So a wrong key never looks like damage.
@@ -152,7 +152,7 @@ pub fn new_key_name() -> io::Result<String> {
     Ok(format!("disk-{:08x}.key", u32::from_le_bytes(random()?)))
 }
 
-/// Reads a whole file that [`write`] has written. A plain file is accepted, so that a person can put one back.
+/// Reads a whole file that [`write()`] has written. It accepts a plain file, so a person can put one back.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     decode(path, fs::read(path)?)
 }

@@ -226,6 +226,6 @@ fn blocks(
 
 fn difference(mut marks: Vec<Mark>, others: &[Mark]) -> Vec<Mark> {
     let others: HashMap<_, _> = others.iter().map(|it| ((it.name(), it.start), it)).collect();
-    marks.retain(|mark| others.get(&(mark.name(), mark.start)) != Some(&&*mark));
+    marks.retain(|mark| others.get(&(mark.name(), mark.start)) != Some(&mark));
     marks
 }

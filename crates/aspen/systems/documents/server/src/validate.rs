@@ -35,8 +35,8 @@ const BRANCHES: usize = 32;
 pub(crate) struct Findings {
     /// Whether only a load can tell that the document is still intact.
     pub(crate) needs_load: bool,
-    /// Whether a change may not depend on its actor's previous change. Automerge loads that from a snapshot, but
-    /// can panic if it applies both changes at once.
+    /// Whether a change may not depend on its actor's previous change. Automerge loads that from a snapshot,
+    /// but can panic if it applies both changes at once.
     pub(crate) needs_snapshot: bool,
     /// Whether an operation is no deletion.
     pub(crate) adds_content: bool,

@@ -62,7 +62,9 @@ impl History {
 
     fn edit(&mut self, who: usize) {
         let Self { random, editors, text, list, .. } = self;
-        let (doc, text, list) = (&mut editors[who], &*text, &*list);
+        let doc = &mut editors[who];
+        let text = &*text;
+        let list = &*list;
         let length = doc.length(text);
         let start = random.random_range(0..=length);
         let end = random.random_range(start..=length.min(start + 5));

@@ -11,7 +11,7 @@ async fn copy(from: &Node, to: &Node, name: &str) -> usize {
     from.library.export("a", to.library.summary(name).await.unwrap(), file.path()).await.unwrap();
     let imported = to.library.import(name, "source", file.path()).await;
     imported
-        .inspect_err(|error| assert_eq!(error.code, aspen_api::ErrorCode::Conflict))
+        .inspect_err(|error| assert_eq!(error.code, ErrorCode::Conflict))
         .is_err()
         .into()
 }

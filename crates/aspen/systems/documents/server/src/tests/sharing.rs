@@ -10,10 +10,7 @@ async fn copy(from: &Node, to: &Node, name: &str) -> usize {
     let file = tempfile::NamedTempFile::new().unwrap();
     from.library.export("a", to.library.summary(name).await.unwrap(), file.path()).await.unwrap();
     let imported = to.library.import(name, "source", file.path()).await;
-    imported
-        .inspect_err(|error| assert_eq!(error.code, ErrorCode::Conflict))
-        .is_err()
-        .into()
+    imported.inspect_err(|error| assert_eq!(error.code, ErrorCode::Conflict)).is_err().into()
 }
 
 #[tokio::test]

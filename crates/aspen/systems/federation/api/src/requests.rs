@@ -116,7 +116,8 @@ request! {
     kind: |_| Kind::Read(Consistency::Linearizable);
     needs: |_| Needs::Admin("list other clusters");
 
-    /// Lists what was not applied, and what a stopped follower would lose.
+    /// Lists the keys and items that were not applied, and the keys and refs that a stopped follower
+    /// would lose.
     pub struct ListConflicts {
         /// Only those of this source.
         pub source: Option<String> [MAX_NAME_BYTES],

@@ -96,7 +96,7 @@ pub(super) const COORDINATION: &[Measurement] = &[
     },
     Measurement {
         name: "watch-1000-apart",
-        about: "the same, with watches that cannot share requests",
+        about: "the same, with watches that differ in their page size",
         goal: Goal::RatioAtMost(0.5),
         needs: &["node", "etcd"],
         run: Run::Code(coordination::watch_1000_apart),

@@ -6,6 +6,7 @@
 mod history;
 mod read;
 mod transaction;
+mod watch;
 
 use bytes::Bytes;
 
@@ -22,6 +23,7 @@ pub use transaction::{
     Compare, CompareTarget, Lifetime, NumberRange, RangeTarget, Relation, Transact, TransactResult,
     TransactionOperation, TransactionOutcome, WriteOperation, leases_of,
 };
+pub use watch::{WatchCommand, WatchPage};
 
 numbers! {
     /// In which order keys come.

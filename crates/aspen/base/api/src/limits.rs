@@ -89,8 +89,17 @@ pub const MAX_HEALTH_REASONS: usize = 64;
 pub const MAX_HEALTH_REASON_BYTES: usize = 256;
 /// Deadline of a client's request that names none.
 pub const DEFAULT_REQUEST_DEADLINE: Duration = Duration::from_secs(30);
-/// Maximum wait time of a request for a change of keys. The client then asks again.
+/// Maximum wait time of a request for a change of keys. An idle watch gets an empty page this often.
 pub const MAX_WATCH_WAIT: Duration = Duration::from_secs(60);
+/// Maximum number of watches of one client at a member; about 1 KiB each beside their tokens and pages.
+pub const MAX_WATCHES_PER_CLIENT: usize = 4_096;
+/// Maximum size in bytes of the request that starts a watch: a token, the ends of a range, and some numbers.
+pub const MAX_WATCH_REQUEST_BYTES: usize = MAX_TOKEN_BYTES + 4 * MAX_SERVICE_KEY_BYTES;
+/// Bytes of pages that a member pushes ahead of a watcher. A client holds that much for a slow watcher, and one
+/// more page.
+pub const WATCH_WINDOW_BYTES: u32 = 64 << 10;
+/// Bytes that a page counts in that window beside its encoding, so that the window also bounds their number.
+pub const WATCH_PAGE_OVERHEAD_BYTES: u32 = 128;
 /// Maximum number of requests of one client that wait at a node for something, in addition to its requests in
 /// flight. Programs with more use several clients.
 pub const MAX_WAITS_PER_CLIENT: usize = 800;

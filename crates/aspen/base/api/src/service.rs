@@ -42,6 +42,9 @@ pub const CLIENT: &str = "aspen";
 /// The RPC service of a node that takes requests of clients that wait for something: a change of a key, or a
 /// lock. They have limits of their own, so that they never keep others out.
 pub const WAITS: &str = "aspen.waits";
+/// The method of [`CLIENT`] that carries the watches of a client, as a stream in each direction. See
+/// [`WatchCommand`](crate::kv::WatchCommand).
+pub const WATCH_METHOD: &str = "watch";
 /// The RPC service of a node that takes consensus traffic of members.
 pub const RAFT: &str = "raft";
 

@@ -23,10 +23,10 @@ mod request_ids;
 mod requests;
 mod retry_policy;
 mod routing;
-mod shared_watches;
 mod store;
 mod ticket;
 mod token_file;
+mod watch_stream;
 
 pub use access::Access;
 pub use client::{Client, ClientOptions, ConnectError};

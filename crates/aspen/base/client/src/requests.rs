@@ -5,8 +5,8 @@
 //! - A request that is unsafe to repeat is sent again only if no member can have run it.
 //! - No more requests are in flight than a node accepts from one client.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aspen_api::cluster::GetRaftMetrics;
@@ -27,7 +27,7 @@ use crate::classify::{Audience, may_have_run};
 use crate::request_ids::RequestIds;
 use crate::retry_policy::{Failure, Rotation, Step};
 use crate::routing::{Outgoing, Routing};
-use crate::shared_watches::SharedWatches;
+use crate::watch_stream::Subscription;
 
 /// Time between two looks whether a request was sent.
 const SEND_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -63,7 +63,6 @@ pub(crate) struct Requests {
     permits: Semaphore,
     /// The same for requests that wait for something.
     waits: Semaphore,
-    pub(crate) watches: SharedWatches,
     origin: Instant,
 }
 
@@ -94,8 +93,7 @@ impl Requests {
     pub(crate) fn new(routing: Routing, deadline: Duration) -> Self {
         let permits = Semaphore::new(MAX_REQUESTS_PER_CLIENT);
         let waits = Semaphore::new(MAX_WAITS_PER_CLIENT);
-        let (ids, watches) = Default::default();
-        Self { routing, deadline, ids, permits, waits, watches, origin: Instant::now() }
+        Self { routing, deadline, ids: Mutex::default(), permits, waits, origin: Instant::now() }
     }
 
     pub(crate) async fn send<R: Request>(
@@ -103,25 +101,34 @@ impl Requests {
         request: R,
         deadline: Duration,
     ) -> Result<R::Reply, ApiError> {
-        EncodedReply(self.exchange(request, deadline).await?).decode()
-    }
-
-    /// Carries out a request, and returns its encoded reply.
-    pub(crate) async fn exchange<R: Request>(
-        &self,
-        request: R,
-        deadline: Duration,
-    ) -> Result<Bytes, ApiError> {
         request.check()?;
         let kind = request.kind();
         let wait = Duration::from_millis(request.waits_ms());
         let encode = Box::new(move |routing: &Routing, id| routing.frame(&request, id));
-        self.exchange_any(kind, wait, encode, deadline).await
+        EncodedReply(self.exchange(kind, wait, encode, deadline).await?).decode()
     }
 
-    /// The part of [`Requests::exchange`] that is the same for all types of requests.
+    /// Starts a watch at some member, and waits at most `limit` for its first page. The subscription has the
+    /// pages after it.
     #[net_task::boxed]
-    async fn exchange_any(
+    pub(crate) async fn subscribe(
+        &self,
+        kind: Kind,
+        frame: Bytes,
+        limit: Duration,
+    ) -> Result<(EncodedReply, Option<Subscription>), ApiError> {
+        self.routing.has_searched.wait().await;
+        let slot = Arc::new(Mutex::new(None));
+        let body = Outgoing { does_wait: true, watch: Some(slot.clone()), ..frame.into() };
+        let id = OpenId { requests: self, id: RequestId::NONE };
+        let page = self.carry_out(kind, id, body, Instant::now() + limit).await;
+        let page = page.map_err(|error| self.routing.explain(error))?;
+        Ok((EncodedReply(page), lock(&slot).take()))
+    }
+
+    /// The part of [`Requests::send`] that is the same for all types of requests.
+    #[net_task::boxed]
+    async fn exchange(
         &self,
         kind: Kind,
         wait: Duration,
@@ -146,7 +153,7 @@ impl Requests {
             }
         };
         let body = encode(&self.routing, id.id);
-        let body = Outgoing { body, does_wait, is_single: kind == Kind::Once };
+        let body = Outgoing { body, does_wait, is_single: kind == Kind::Once, watch: None };
         self.carry_out(kind, id, body, until).await.map_err(|error| self.routing.explain(error))
     }
 
@@ -356,15 +363,13 @@ impl Requests {
     fn replace_id<'a>(
         &'a self,
         old: OpenId<'a>,
-        Outgoing { body, does_wait, is_single }: &Outgoing,
+        request: &Outgoing,
     ) -> Result<(OpenId<'a>, Outgoing), ApiError> {
         drop(old);
         let id = self.new_id()?;
-        let frame = RequestFrame::decode(body.clone())?;
+        let frame = RequestFrame::decode(request.body.clone())?;
         let frame = RequestFrame { request_id: id.id, ..frame };
-        let does_wait = *does_wait;
-        let is_single = *is_single;
-        Ok((id, Outgoing { body: frame.encode(), does_wait, is_single }))
+        Ok((id, Outgoing { body: frame.encode(), ..request.clone() }))
     }
 
     /// Asks any member how far the log is applied, so that the id of the first write has a revision. A

@@ -21,12 +21,14 @@ use crate::attempts::UNREACHABLE_ADVICE;
 use crate::classify::Audience;
 use crate::discovery::Discovery;
 use crate::peers::Peers;
+use crate::watch_stream::{Subscription, WatchStreams};
 
 /// The members of a cluster as a client reaches them.
 pub(crate) struct Routing {
     pub(crate) node: MeshNode,
     service: ServiceName,
     waits: ServiceName,
+    watches: WatchStreams,
     pub(crate) token: Mutex<Option<Bytes>>,
     should_follow_leader: bool,
     pub(crate) peers: Mutex<Peers>,
@@ -58,11 +60,13 @@ pub(crate) struct Outgoing {
     pub(crate) does_wait: bool,
     /// Whether only one member may get it.
     pub(crate) is_single: bool,
+    /// Set if the request starts a watch. The attempt that gets the first page leaves its subscription here.
+    pub(crate) watch: Option<Arc<Mutex<Option<Subscription>>>>,
 }
 
 impl From<Bytes> for Outgoing {
     fn from(body: Bytes) -> Self {
-        Self { body, does_wait: false, is_single: false }
+        Self { body, does_wait: false, is_single: false, watch: None }
     }
 }
 
@@ -84,6 +88,7 @@ impl Routing {
             node,
             service: ServiceName::new(service::CLIENT).expect("a constant name is valid"),
             waits: ServiceName::new(service::WAITS).expect("a constant name is valid"),
+            watches: WatchStreams::default(),
             token: Mutex::new(token),
             should_follow_leader,
             peers: Mutex::new(Peers::new(peers)),
@@ -155,6 +160,13 @@ impl Routing {
         self.node.silence(entity.node_id()).await;
     }
 
+    /// Notes that a member may be offline. The next request dials it, and looks for another member meanwhile.
+    pub(crate) fn suspect(&self, member: NodeId) {
+        let mut peers = lock(&self.peers);
+        let entity = peers.entities().find(|entity| entity.node_id() == member);
+        entity.into_iter().for_each(|entity| peers.forget_session(entity));
+    }
+
     /// Makes a session, then calls.
     pub(crate) async fn call(
         &self,
@@ -178,9 +190,16 @@ impl Routing {
     async fn call_node(
         &self,
         node: NodeId,
-        Outgoing { body, does_wait, .. }: Outgoing,
+        Outgoing { body, does_wait, watch, .. }: Outgoing,
         deadline: Duration,
     ) -> Result<Response<EncodedReply>, RpcError> {
+        if let Some(slot) = watch {
+            let mut subscription = self.watches.subscribe(&self.node, node, body)?;
+            let first = tokio::time::timeout(deadline, subscription.next()).await;
+            let first = first.map_err(|_| RpcError::Timeout)??;
+            *lock(&slot) = first.result.is_ok().then_some(subscription);
+            return Ok(first);
+        }
         let options = CallOptions::with_deadline(deadline);
         let service = if does_wait { &self.waits } else { &self.service };
         let reply = self.node.call(node, service, body, options).await?;

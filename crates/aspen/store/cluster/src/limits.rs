@@ -33,6 +33,9 @@ pub const MAX_REQUEST_BYTES: usize = 256 << 20;
 /// Maximum total size in bytes of the running requests of one client, so that it cannot keep all other clients
 /// out.
 pub const MAX_REQUEST_BYTES_PER_CLIENT: usize = MAX_REQUEST_BYTES / 2;
+/// Maximum number of watch streams of one identity; each may hold 4 MiB of pages. A client has one stream, but
+/// several clients may share a node of the mesh.
+pub const MAX_WATCH_STREAMS_PER_CLIENT: usize = 16;
 
 const _: () = assert!(DEFAULT_MAX_CLIENTS < MAX_SESSIONS);
 const _: () = assert!(MAX_UNARY_BODY_BYTES < MAX_REQUEST_BYTES_PER_CLIENT);

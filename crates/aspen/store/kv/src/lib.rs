@@ -43,6 +43,7 @@ mod tables;
 mod transact;
 mod versions;
 mod view;
+mod watch_stream;
 mod watchers;
 
 pub use applier::{Applier, load_header};
@@ -64,4 +65,5 @@ pub(crate) use rows::{Fault, FaultRows, Rows};
 pub use service::{KvService, LeaseService};
 pub use tables::{MemoryRows, MemoryTables, ReadTables, TableId, WriteTables};
 pub use view::{Query, View};
+pub use watch_stream::serve_watches;
 pub use watchers::{Waiter, Wakeup, Watchers};

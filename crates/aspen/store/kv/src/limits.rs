@@ -120,3 +120,8 @@ pub const MAX_WATCHERS: usize = 100_000;
 /// Maximum number of watched ranges that are neither a key nor a prefix. Each change is compared with all of
 /// them.
 pub const MAX_RANGE_WATCHES: usize = 1_000;
+/// Size in bytes of the unsent pages of a watch stream from which on further pages are dropped, and read again
+/// later. One page may exceed it, and as much again may be on its way to the client.
+pub const MAX_UNSENT_WATCH_BYTES: usize = 2 << 20;
+/// Maximum number of commands, and of pages, that a watch stream handles before other tasks run.
+pub const WATCH_STEPS_PER_TURN: usize = 256;

@@ -80,10 +80,10 @@ impl ReadChanges {
         Self { limit: Some(0), ..self }
     }
 
-    /// The request for what comes after an answer.
-    fn after(&self, page: &ChangesResult) -> Self {
+    /// Makes this the request for what comes after an answer.
+    pub fn advance(&mut self, page: &ChangesResult) {
         // A member that lags behind the one before has not reached `from` yet.
-        Self { from: self.from.max(Revision(page.up_to.0 + 1)), ..self.clone() }
+        self.from = self.from.max(Revision(page.up_to.0.saturating_add(1)));
     }
 }
 
@@ -101,9 +101,9 @@ request! {
 
     /// Tells what happened to the keys of a range, from a revision on, whole revisions at a time.
     ///
-    /// `COMPACTED` if that revision is no longer kept. Any member that has applied it can answer. A watch is a
-    /// chain of these requests: each one continues after the last and waits for news. A compaction ends the
-    /// wait with an empty page, so that the caller continues at a revision that is kept.
+    /// `COMPACTED` if that revision is no longer kept. Any member that has applied it can answer. A compaction
+    /// ends a wait with an empty page, so that the caller continues at a revision that is kept. For a watch, a
+    /// member repeats the request itself and pushes the pages: see [`WatchCommand`](super::WatchCommand).
     ///
     /// Changes of reserved keys are kept for ten minutes. In a revision, they follow those of users' keys.
     pub struct ReadChanges {
@@ -130,5 +130,9 @@ request! {
     kind: |read| Kind::Read(read.consistency);
     needs: |read| Needs::right(Action::Read, Over::Range(&read.range));
     waits: |read| read.wait_ms;
-    next: |read, page| Some(read.after(page));
+    next: |read, page| {
+        let mut next = read.clone();
+        next.advance(page);
+        Some(next)
+    };
 }

@@ -2,7 +2,7 @@
 
 use aspen_api::cluster::{ClusterStateResult, Done, Machine, MembersResult, Ping};
 use aspen_api::codec::Wire;
-use aspen_api::kv::ReadChanges;
+use aspen_api::kv::{ReadChanges, WatchCommand, WatchPage};
 use aspen_api::{
     ApiError, ClientId, ErrorCode, Level, MemberId, Prefix, Request, RequestFrame, RequestId,
     RequestVisitor, Response, Revision, cluster, kv, lease, status,
@@ -64,6 +64,25 @@ fn what_is_read_is_what_was_written() {
         assert_eq!((sample.reread_request)(sample.request.clone()), Some(sample.request), "{name}");
         assert_eq!((sample.reread_reply)(sample.reply.clone()), Some(sample.reply), "{name}");
     }
+}
+
+#[test]
+fn the_messages_of_a_watch_stream_are_pinned() {
+    for (command, pinned) in [
+        (WatchCommand::Open { id: 5, request: "ab".into() }, "0105026162"),
+        (WatchCommand::Credit { id: 5, bytes: 300 }, "0205ac02"),
+        (WatchCommand::Close { id: 5 }, "0305"),
+    ] {
+        let bytes = command.to_bytes();
+        assert_eq!(hex(&bytes), pinned);
+        assert!((0..bytes.len()).all(|len| WatchCommand::from_bytes(bytes.slice(..len)).is_err()));
+        assert_eq!(WatchCommand::from_bytes(bytes), Ok(command));
+    }
+    let page = WatchPage { ids: vec![5, 300], response: "ab".into() };
+    let bytes = page.to_bytes();
+    assert_eq!((hex(&bytes).as_str(), page.cost()), ("0205ac02026162", 130));
+    assert!((0..bytes.len()).all(|len| WatchPage::from_bytes(bytes.slice(..len)).is_err()));
+    assert_eq!(WatchPage::from_bytes(bytes), Ok(page));
 }
 
 #[test]

@@ -4,3 +4,4 @@
 
 mod members;
 mod retries;
+mod watches;

@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use aspen_api::cluster::{ClusterMember, ClusterStateResult, GetMembers, MembersResult};
 use aspen_api::codec::Wire;
-use aspen_api::service::{self, BoxFuture, CLIENT, Origin, Registry, WAITS};
+use aspen_api::service::{self, BoxFuture, CLIENT, Origin, Registry, WAITS, WATCH_METHOD};
 use aspen_api::testing::OpenGuard;
 use aspen_api::{
     ClusterId, ClusterTicket, EncodedReply, Level, MemberId, MeshKey, MeshTicket, Request,
     RequestFrame, Response, Revision,
 };
 use aspen_coordination_server::CoordinationService;
-use aspen_kv::{KvService, MemoryStore, Store};
+use aspen_kv::{KvService, MemoryStore, Store, serve_watches};
 use aspen_sdk::{Cluster, LockOptions};
 use bytes::Bytes;
+use futures_util::{sink, stream};
 use net_node::{
     EntityKeypair, HandlerFuture, MeshConfig, MeshNode, MeshSecret, PeerAddr, RpcContext,
-    ServeHandle, ServiceName,
+    RpcSender, RpcStream, ServeHandle, Served, ServiceName,
 };
 use net_sdk::ErrorKind;
 
@@ -54,6 +55,7 @@ struct Member {
     ticket: String,
     _node: MeshNode,
     _serves: [ServeHandle; 2],
+    _watches: Served,
 }
 
 impl Member {
@@ -71,6 +73,7 @@ impl Member {
         let locks = CoordinationService::new(store, Arc::new(Leader(memory)));
         let registry = Registry::new(Arc::new(OpenGuard)).with(kv).unwrap().with(locks).unwrap();
         let registry = Arc::new(registry);
+        let watches = watches(&node, registry.clone());
         let itself = members(&addr);
         let answer = move |_: RpcContext, body: Bytes| {
             if RequestFrame::decode(body.clone()).unwrap().number == GetMembers::NUMBER {
@@ -89,12 +92,32 @@ impl Member {
             mesh_key: MeshKey(mesh_key),
             mesh,
         };
-        Self { ticket: ticket.to_text().expose().to_owned(), _node: node, _serves: serves }
+        Self {
+            ticket: ticket.to_text().expose().to_owned(),
+            _node: node,
+            _serves: serves,
+            _watches: watches,
+        }
     }
 
     async fn connect(&self) -> Cluster {
         Cluster::connect(Some(&self.ticket), None).await.unwrap()
     }
+}
+
+fn watches(node: &MeshNode, registry: Arc<Registry>) -> Served {
+    let serve = move |_, commands: RpcStream<Bytes>, pages: RpcSender<Bytes>| {
+        let registry = registry.clone();
+        let pages = sink::unfold(pages, |mut pages, batch: Vec<Bytes>| async move {
+            pages.send_all(stream::iter(batch)).await.map(|()| pages)
+        });
+        async move {
+            serve_watches(move |frame| registry.dispatch(Origin::Process, frame), commands, pages)
+                .await;
+            Ok(())
+        }
+    };
+    node.service(CLIENT).unlisted().duplex(WATCH_METHOD, serve).start().unwrap()
 }
 
 /// The answer of a member that is alone.

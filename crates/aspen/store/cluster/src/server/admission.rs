@@ -12,7 +12,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use aspen_api::limits::{MAX_REQUESTS_PER_CLIENT, MAX_WAITS_PER_CLIENT};
+use aspen_api::limits::MAX_REQUESTS_PER_CLIENT;
 use aspen_api::{ApiError, ErrorCode};
 use aspen_kv::limits::MAX_WATCHERS;
 use net_types::{EntityId, Instant, lock};
@@ -95,11 +95,9 @@ impl Admission {
         Self { max_clients, max_requests: MAX_REQUESTS_PER_CLIENT, clients: Mutex::default() }
     }
 
-    /// Slots for long polls, which take almost no work.
-    pub(super) fn for_long_polls() -> Self {
-        let max_clients = MAX_WATCHERS;
-        let max_requests = MAX_WAITS_PER_CLIENT;
-        Self { max_clients, max_requests, clients: Mutex::default() }
+    /// Slots for calls that mostly wait, and so take almost no work: `max_requests` for each client.
+    pub(super) fn for_waits(max_requests: usize) -> Self {
+        Self { max_clients: MAX_WATCHERS, max_requests, clients: Mutex::default() }
     }
 
     /// Clients that have a slot, and requests that were refused, by [`Refusal`].

@@ -1,6 +1,7 @@
 //! The RPC service `aspen`, which serves requests from clients and other nodes.
 //!
-//! A request passes admission control ([`Admission`]), and then the node's [`Registry`] runs it.
+//! A request passes admission control ([`Admission`]), and then the node's [`Registry`] runs it. The same
+//! holds for each page of a watch, which the node asks for itself.
 //!
 //! Invariants:
 //! - Each admitted request is released exactly once.
@@ -11,17 +12,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_api::cluster::Done;
+use aspen_api::limits::{MAX_WAITS_PER_CLIENT, MAX_WATCHES_PER_CLIENT};
 use aspen_api::service::{self, Origin, Registry, RouteCounts, Services};
 use aspen_api::{ApiError, Response, Revision};
+use aspen_kv::serve_watches;
 use bytes::Bytes;
+use futures_util::{FutureExt, sink, stream};
 use net_metrics::{Families, collector};
-use net_node::{HandlerFuture, MeshNode, RpcContext, RpcHandler, ServeError, ServeHandle};
+use net_node::{
+    CallContext, HandlerFuture, MeshNode, RpcContext, RpcFailure, RpcHandler, RpcSender, RpcStream,
+    ServeError, ServeHandle, Served, Status,
+};
 use net_types::EntityId;
 use prometheus::core::Collector;
 use tokio::sync::Notify;
 
 use super::admission::{Admission, Refusal};
 use crate::condition::stopped;
+use crate::limits::MAX_WATCH_STREAMS_PER_CLIENT;
 use crate::net::service_name;
 use crate::node::ClusterNode;
 
@@ -35,6 +43,9 @@ struct Inner {
     admission: Admission,
     /// The requests that wait for something.
     waits: Admission,
+    watch_streams: Admission,
+    /// The reads of the pages of watches.
+    watch_reads: Admission,
     /// Requests that are not answered yet.
     under_way: AtomicU64,
     idle: Notify,
@@ -81,7 +92,9 @@ impl RequestServer {
             node,
             registry: Arc::new(registry),
             admission: Admission::new(max_clients),
-            waits: Admission::for_long_polls(),
+            waits: Admission::for_waits(MAX_WAITS_PER_CLIENT),
+            watch_streams: Admission::for_waits(MAX_WATCH_STREAMS_PER_CLIENT),
+            watch_reads: Admission::for_waits(MAX_WATCHES_PER_CLIENT),
             under_way: AtomicU64::new(0),
             idle: Notify::new(),
             is_draining: AtomicBool::new(false),
@@ -131,6 +144,40 @@ impl RequestServer {
             }
             Err(refusal) => Err(admission.refuse(refusal, now)),
         }
+    }
+
+    /// Answers a request of a client, if an admission lets it in.
+    fn answer(
+        &self,
+        client: EntityId,
+        body: Bytes,
+        admission: fn(&Inner) -> &Admission,
+    ) -> impl Future<Output = Bytes> + use<> {
+        let admitted = self.admit(client, body.len(), admission);
+        let server = self.clone();
+        async move {
+            match admitted {
+                Ok(_admitted) => server.handle(client, body).await,
+                Err(error) => refusal(error),
+            }
+        }
+    }
+
+    /// Serves the watch stream of a client.
+    async fn watch(
+        self,
+        client: EntityId,
+        commands: RpcStream<Bytes>,
+        pages: RpcSender<Bytes>,
+    ) -> Result<(), RpcFailure> {
+        let busy = |error: ApiError| RpcFailure::new(Status::BACKPRESSURE, "busy", error.message);
+        let _admitted = self.admit(client, 0, |inner| &inner.watch_streams).map_err(busy)?;
+        let dispatch = move |frame| self.answer(client, frame, |inner| &inner.watch_reads).boxed();
+        let pages = sink::unfold(pages, |mut pages, batch: Vec<Bytes>| async move {
+            pages.send_all(stream::iter(batch)).await.map(|()| pages)
+        });
+        serve_watches(dispatch, commands, pages).await;
+        Ok(())
     }
 
     /// Refuses new requests and waits at most `limit` for those under way; whether none is left.
@@ -196,17 +243,7 @@ fn refusal(error: ApiError) -> Bytes {
 fn for_clients(server: &RequestServer, admission: fn(&Inner) -> &Admission) -> Arc<dyn RpcHandler> {
     let server = server.clone();
     Arc::new(move |context: RpcContext, body: Bytes| {
-        match server.admit(context.entity, body.len(), admission) {
-            Ok(admitted) => {
-                let server = server.clone();
-                HandlerFuture::later(async move {
-                    let answer = server.handle(context.entity, body).await;
-                    drop(admitted);
-                    Ok(answer)
-                })
-            }
-            Err(error) => HandlerFuture::ready(Ok(refusal(error))),
-        }
+        HandlerFuture::later(server.answer(context.entity, body, admission).map(Ok))
     })
 }
 
@@ -214,6 +251,7 @@ fn for_clients(server: &RequestServer, admission: fn(&Inner) -> &Admission) -> A
 #[must_use = "the services stop when this is dropped"]
 pub struct ClusterServices {
     _handles: [ServeHandle; 3],
+    _watches: Served,
 }
 
 impl ClusterServices {
@@ -232,6 +270,12 @@ impl ClusterServices {
         let waits = for_clients(server, |inner| &inner.waits);
         let raft = mesh.serve(service_name(service::RAFT), raft)?;
         let client = mesh.serve(service_name(service::CLIENT), client)?;
-        Ok(Self { _handles: [raft, client, mesh.serve(service_name(service::WAITS), waits)?] })
+        let waits = mesh.serve(service_name(service::WAITS), waits)?;
+        let server = server.clone();
+        let watch = move |call: CallContext, commands, pages| {
+            server.clone().watch(call.entity, commands, pages)
+        };
+        let watches = mesh.service(service::CLIENT).unlisted().duplex(service::WATCH_METHOD, watch);
+        Ok(Self { _handles: [raft, client, waits], _watches: watches.start()? })
     }
 }

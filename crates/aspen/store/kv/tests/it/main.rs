@@ -17,3 +17,4 @@ mod quotas;
 mod reach;
 mod store;
 mod system_history;
+mod watch_stream;

@@ -10,7 +10,9 @@ use aspen_api::kv::ReadChanges;
 use aspen_api::{Key, KeyValueStore, Revision};
 use aspen_client::{Client, ClientOptions};
 use aspen_coordination::lock::{LockAcquire, LockRelease};
-use aspen_coordination::queue::{NewItem, QueueAck, QueueDequeue, QueueEnqueue};
+use aspen_coordination::queue::{
+    Delivered, NewItem, QueueAckAndDequeue, QueueDequeue, QueueEnqueue,
+};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -98,7 +100,7 @@ pub(crate) fn watch_1000(plan: &Plan) -> Outcome {
     watches(plan, |_| 1_000)
 }
 
-/// The same, but no two watches of a client are equal, so each has its own request.
+/// The same, but no two watches of a client ask for the same page size.
 pub(crate) fn watch_1000_apart(plan: &Plan) -> Outcome {
     watches(plan, |n| 1_000 + n as u32)
 }
@@ -241,6 +243,8 @@ fn locks(plan: &Plan, clients: usize) -> Outcome {
 struct QueueWorker {
     client: Client,
     consumer: String,
+    /// The item of the last cycle, which the next cycle acknowledges.
+    taken: Option<Delivered>,
 }
 
 impl Cycle for QueueWorker {
@@ -248,17 +252,32 @@ impl Cycle for QueueWorker {
         let name = key("bench");
         let items = vec![NewItem::new("payload")];
         self.client.send(QueueEnqueue { name: name.clone(), items }).await.unwrap();
-        let dequeue = QueueDequeue {
-            name: name.clone(),
-            consumer: self.consumer.clone(),
-            max_items: 1,
-            visibility_timeout_ms: None,
-            wait_ms: 10_000,
-        };
-        let taken = self.client.send(dequeue).await.unwrap();
-        let receipts = taken.items.into_iter().map(|taken| taken.receipt).collect();
-        let ack = self.client.send(QueueAck { name, receipts }).await.unwrap();
-        assert!(ack.is_success());
+        // A worker keeps its item while the single writes are measured.
+        let visibility_timeout_ms = Some(3_600_000);
+        if let Some(taken) = self.taken.take() {
+            let request = QueueAckAndDequeue {
+                name: name.clone(),
+                receipts: vec![taken.receipt],
+                consumer: self.consumer.clone(),
+                max_items: 1,
+                visibility_timeout_ms,
+            };
+            let mut advanced = self.client.send(request).await.unwrap();
+            assert!(advanced.acknowledged.is_success());
+            self.taken = advanced.items.pop();
+        }
+        if self.taken.is_none() {
+            let consumer = self.consumer.clone();
+            let dequeue = QueueDequeue {
+                name,
+                consumer,
+                max_items: 1,
+                visibility_timeout_ms,
+                wait_ms: 10_000,
+            };
+            self.taken = self.client.send(dequeue).await.unwrap().items.pop();
+        }
+        assert!(self.taken.is_some());
     }
 }
 
@@ -271,7 +290,7 @@ impl Cycle for PlainWriter {
     }
 }
 
-/// 16 workers that enqueue, dequeue and acknowledge one item after the other.
+/// 16 workers that each enqueue an item, and then acknowledge their last item and take the next.
 pub(crate) fn queue_16(plan: &Plan) -> Outcome {
     crate::rpc::runtime().block_on(async {
         let folder = TempDir::new().unwrap();
@@ -280,6 +299,7 @@ pub(crate) fn queue_16(plan: &Plan) -> Outcome {
         let worker = |(n, client): (usize, &Client)| QueueWorker {
             client: client.clone(),
             consumer: n.to_string(),
+            taken: None,
         };
         let mut workers: Vec<_> = clients.iter().enumerate().map(worker).collect();
         let mut writers: Vec<_> = clients.into_iter().map(PlainWriter).collect();

@@ -16,8 +16,8 @@ use std::time::Duration;
 use aspen_api::{ApiError, Key};
 use aspen_client::{Client, ClientOptions, Renewal, Target};
 use aspen_coordination::queue::{
-    Delivered, NewItem, QueueAck, QueueDequeue, QueueEnqueue, QueueExtend, QueueNack, Receipt,
-    Verdict,
+    Delivered, NewItem, QueueAckAndDequeue, QueueDequeue, QueueEnqueue, QueueExtend, QueueNack,
+    Receipt, Verdict,
 };
 use tokio::time::{Instant, sleep};
 
@@ -46,15 +46,19 @@ async fn keep(client: &Client, name: &Key, receipt: &Receipt) -> String {
     Renewal::new(VISIBILITY, Instant::now()).keep(extend).await
 }
 
-/// Does a job, and tells the queue how it went.
-async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiError> {
+/// Does a job, and tells the queue how it went. Returns the next job, if one came with the answer.
+async fn work(
+    client: &Client,
+    name: &Key,
+    taken: &Delivered,
+) -> Result<Option<Delivered>, ApiError> {
     let id = taken.item.item_id;
     let receipt = &taken.receipt;
     let result = tokio::select! {
         result = count_words(&taken.item.payload) => result,
         why = keep(client, name, receipt) => {
             println!("job {id} is another worker's now: {why}");
-            return Ok(());
+            return Ok(None);
         }
     };
     let name = name.clone();
@@ -62,7 +66,14 @@ async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiE
     match result {
         Ok(words) => {
             println!("job {id} has {words} words");
-            client.send(QueueAck { name, receipts: vec![receipt] }).await?;
+            let done = QueueAckAndDequeue {
+                name,
+                receipts: vec![receipt],
+                consumer: consumer(),
+                max_items: 1,
+                visibility_timeout_ms: Some(VISIBILITY.as_millis() as u64),
+            };
+            Ok(client.send(done).await?.items.pop())
         }
         Err(error) => {
             println!("job {id} failed: {error}");
@@ -70,9 +81,14 @@ async fn work(client: &Client, name: &Key, taken: &Delivered) -> Result<(), ApiE
             let delay_ms = 1_000;
             let error = Some(error);
             client.send(QueueNack { name, receipt, verdict, delay_ms, error }).await?;
+            Ok(None)
         }
     }
-    Ok(())
+}
+
+/// The name of this worker, for people who look at the queue.
+fn consumer() -> String {
+    format!("process {}", std::process::id())
 }
 
 /// Does one job after the other.
@@ -80,13 +96,14 @@ async fn work_forever(client: &Client, name: &Key) -> Result<(), ApiError> {
     loop {
         let dequeue = QueueDequeue {
             name: name.clone(),
-            consumer: format!("process {}", std::process::id()),
+            consumer: consumer(),
             max_items: 1,
             visibility_timeout_ms: Some(VISIBILITY.as_millis() as u64),
             wait_ms: WAIT.as_millis() as u64,
         };
-        for taken in client.send(dequeue).await?.items {
-            work(client, name, &taken).await?;
+        let mut next = client.send(dequeue).await?.items.pop();
+        while let Some(taken) = next {
+            next = work(client, name, &taken).await?;
         }
     }
 }

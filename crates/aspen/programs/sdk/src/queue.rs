@@ -9,7 +9,8 @@ use aspen_api::Key;
 use aspen_api::limits::MAX_VALUE_BYTES;
 use aspen_coordination::limits::MAX_COORDINATION_WAIT;
 use aspen_coordination::queue::{
-    NewItem, QueueAck, QueueDequeue, QueueEnqueue, QueueExtend, QueueNack, QueueStatus, Verdict,
+    Delivered, NewItem, QueueAck, QueueAckAndDequeue, QueueDequeue, QueueEnqueue, QueueExtend,
+    QueueNack, QueueStatus, Verdict,
 };
 use bytes::Bytes;
 use net_sdk::{Error, ErrorKind, Json, record};
@@ -47,6 +48,16 @@ pub struct Message {
 
 record! {
     Message { id, data, receipt, attempts, group }
+}
+
+fn message(taken: Delivered) -> Message {
+    Message {
+        id: taken.item.item_id,
+        data: taken.item.payload,
+        receipt: taken.receipt.to_string(),
+        attempts: taken.item.info.attempts.into(),
+        group: taken.item.info.group,
+    }
 }
 
 /// How a message is enqueued.
@@ -114,13 +125,6 @@ impl Queue {
             };
             let taken = self.cluster.answer(self.cluster.client().send(request)).await?.items;
             if !taken.is_empty() || end.is_some_and(|end| Instant::now() >= end) {
-                let message = |taken: aspen_coordination::queue::Delivered| Message {
-                    id: taken.item.item_id,
-                    data: taken.item.payload,
-                    receipt: taken.receipt.to_string(),
-                    attempts: taken.item.info.attempts.into(),
-                    group: taken.item.info.group,
-                };
                 return Ok(taken.into_iter().map(message).collect());
             }
         }
@@ -140,6 +144,25 @@ impl Queue {
         let done = self.cluster.answer(self.cluster.client().send(done)).await?;
         self.kept.release(receipt);
         done.is_success().then_some(()).ok_or_else(|| self.lost())
+    }
+
+    /// Removes a message that is done, and takes the next message if one is ready. It is one write. Also returns
+    /// the error of an acknowledgement that came too late.
+    pub(crate) async fn acknowledge_and_dequeue(
+        &self,
+        receipt: &str,
+        visibility: Duration,
+    ) -> Result<(Result<(), Error>, Option<Message>), Error> {
+        let request = QueueAckAndDequeue {
+            name: self.name.clone(),
+            receipts: vec![receipt.parse().map_err(of_cluster)?],
+            consumer: self.consumer.clone(),
+            max_items: 1,
+            visibility_timeout_ms: Some(ms(visibility)),
+        };
+        let mut done = self.cluster.answer(self.cluster.client().send(request)).await?;
+        let acknowledged = done.acknowledged.is_success().then_some(()).ok_or_else(|| self.lost());
+        Ok((acknowledged, done.items.pop().map(message)))
     }
 
     /// Gives a message back: to be delivered again after a delay, or to the dead letters if it `is_rejected`.

@@ -38,13 +38,15 @@ pub struct Worker {
     visibility: Duration,
     /// The receipt of the last message.
     current: Option<String>,
+    /// A message that came with an acknowledgement, and when the request left.
+    ready: Option<(Message, Instant)>,
 }
 
 impl Queue {
     /// A worker. If this program dies, others get its message after `visibility`, or else 30 seconds.
     pub fn worker(&self, visibility: Option<Duration>) -> Worker {
         let visibility = visibility.unwrap_or(VISIBILITY);
-        Worker { queue: self.clone(), visibility, current: None }
+        Worker { queue: self.clone(), visibility, current: None, ready: None }
     }
 }
 
@@ -53,8 +55,11 @@ impl Worker {
     pub async fn next(&mut self) -> Result<Message, Error> {
         self.release();
         loop {
-            let asked = Instant::now();
-            let taken = self.queue.dequeue(1, None, Some(self.visibility)).await?;
+            let now = Instant::now();
+            let (taken, asked) = match self.ready.take() {
+                Some((message, asked)) => (vec![message], asked),
+                None => (self.queue.dequeue(1, None, Some(self.visibility)).await?, now),
+            };
             for message in taken {
                 if self.keep(&message.receipt, asked).await? {
                     self.current = Some(message.receipt.clone());
@@ -62,6 +67,20 @@ impl Worker {
                 }
             }
         }
+    }
+
+    /// Acknowledges the last message, and waits for the next one. If a message is ready, both take one write.
+    /// If the acknowledgement came too late, this fails, and [`Worker::next`] continues.
+    pub async fn acknowledge_and_next(&mut self) -> Result<Message, Error> {
+        if let Some(receipt) = &self.current {
+            let asked = Instant::now();
+            let (acknowledged, next) =
+                self.queue.acknowledge_and_dequeue(receipt, self.visibility).await?;
+            self.release();
+            self.ready = next.map(|message| (message, asked));
+            acknowledged?;
+        }
+        self.next().await
     }
 
     /// Extends the time of a message from now on. Returns whether this program still has it.

@@ -96,6 +96,9 @@ fn a_worker_acknowledges_what_its_command_has_done() {
     let status = cli.json(&["queue", "show", "jobs"]).json();
     assert_eq!((&status["ready"], &status["total_acknowledged"]), (&json!(1), &json!(3)));
     assert_eq!(run("0"), (0, "c jobs 4 1\n".into()));
+    // The worker got "b" and "c" with its acknowledgements.
+    let requests = "aspen_requests_total{request=\"QueueAckAndDequeue\"} 2\n";
+    assert!(cli.run(&["cluster", "prometheus"]).text().contains(requests));
 }
 
 const PRODUCERS: usize = 6;

@@ -17,7 +17,7 @@ use aspen_api::{
 };
 use aspen_coordination_server::CoordinationService;
 use aspen_kv::{KvService, MemoryStore, Store, serve_watches};
-use aspen_sdk::{Cluster, LockOptions};
+use aspen_sdk::{Cluster, EnqueueOptions, LockOptions};
 use bytes::Bytes;
 use futures_util::{sink, stream};
 use net_node::{
@@ -182,6 +182,25 @@ async fn changes_come_in_order() {
         assert_eq!((change.kind, &change.key[..]), (kind, "app/a"));
         assert_eq!((change.value, change.previous), (value, previous));
     }
+}
+
+#[tokio::test]
+async fn a_worker_needs_one_write_for_each_message() {
+    let member = Member::start();
+    let kv = member.connect().await;
+    let queue = kv.queue("mail").unwrap();
+    for data in ["a", "b", "c", "d"] {
+        queue.enqueue(data.into(), EnqueueOptions::default()).await.unwrap();
+    }
+    let mut worker = queue.worker(Some(Duration::from_secs(3_600)));
+    assert_eq!(worker.next().await.unwrap().data, "a");
+    let before = kv.set("mark", "".into(), None).await.unwrap();
+    worker.acknowledge_and_next().await.unwrap();
+    let third = worker.acknowledge_and_next().await.unwrap();
+    assert_eq!(kv.set("mark", "".into(), None).await.unwrap() - before, 2 + 1);
+    queue.acknowledge(&third.receipt).await.unwrap();
+    assert_eq!(worker.acknowledge_and_next().await.unwrap_err().kind, ErrorKind::Conflict);
+    assert_eq!(worker.next().await.unwrap().data, "d");
 }
 
 #[tokio::test]

@@ -15,9 +15,9 @@ mod requests;
 pub use item::{DeadReason, ItemInfo, ItemState};
 pub use receipt::{Receipt, Secret};
 pub use requests::{
-    Delivered, Enqueued, ItemsMoved, NewItem, QueueAck, QueueAcknowledged, QueueCreate,
-    QueueCreated, QueueDelete, QueueDeleted, QueueDequeue, QueueDequeued, QueueEnqueue,
-    QueueEnqueued, QueueExtend, QueueItem, QueueNack, QueuePart, QueuePeek, QueuePeeked,
-    QueuePurge, QueueRedrive, QueueSettings, QueueStatus, QueueStatusResult, ReceiptResult,
-    Verdict, each_request,
+    Delivered, Enqueued, ItemsMoved, NewItem, QueueAck, QueueAckAndDequeue, QueueAcknowledged,
+    QueueAdvanced, QueueCreate, QueueCreated, QueueDelete, QueueDeleted, QueueDequeue,
+    QueueDequeued, QueueEnqueue, QueueEnqueued, QueueExtend, QueueItem, QueueNack, QueuePart,
+    QueuePeek, QueuePeeked, QueuePurge, QueueRedrive, QueueSettings, QueueStatus,
+    QueueStatusResult, ReceiptResult, Verdict, each_request,
 };

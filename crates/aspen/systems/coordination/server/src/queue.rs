@@ -8,7 +8,8 @@ mod recent;
 mod state;
 
 pub(crate) use handlers::{
-    acknowledge, create, delete, dequeue, enqueue, extend, give_back, peek, purge, redrive, status,
+    acknowledge, acknowledge_and_dequeue, create, delete, dequeue, enqueue, extend, give_back,
+    peek, purge, redrive, status,
 };
 pub(crate) use machine::{QueueOperation, QueueReply};
 pub(crate) use state::{ITEM, Queue};

@@ -83,6 +83,7 @@ impl<S: KeyValueStore + Clone> Service for CoordinationService<S> {
             .on(&queues, queue::enqueue)
             .on(&queues, queue::dequeue)
             .on(&queues, queue::acknowledge)
+            .on(&queues, queue::acknowledge_and_dequeue)
             .on(&queues, queue::give_back)
             .on(&queues, queue::extend)
             .on(&queues, queue::peek)

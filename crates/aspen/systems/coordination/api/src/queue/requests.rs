@@ -115,6 +115,14 @@ record! {
         pub were_removed: Vec<bool> [MAX_QUEUE_BATCH],
     }
 
+    /// The answer to [`QueueAckAndDequeue`].
+    pub struct QueueAdvanced {
+        /// What became of the receipts.
+        pub acknowledged: QueueAcknowledged,
+        /// The next items, in the order of their ids; none if no item is ready for this consumer.
+        pub items: Vec<Delivered> [MAX_QUEUE_BATCH],
+    }
+
     /// The answer to [`QueueNack`] and [`QueueExtend`].
     pub struct ReceiptResult {
         /// Whether the item was still this consumer's. If not, nothing has changed.
@@ -307,6 +315,27 @@ request! {
     kind: |_| Kind::Write;
     needs: |queue| Needs::right(Action::Delete, Over::Name(&queue.name));
     audit: |it| format!("purge the queue {}", it.name);
+
+    /// Removes items that a consumer is done with, and takes the next items, in one write.
+    ///
+    /// It never waits, so that the acknowledgement is not delayed. It takes no items while other consumers wait.
+    /// If it returns none, wait with [`QueueDequeue`].
+    pub struct QueueAckAndDequeue {
+        /// The queue's name.
+        pub name: Key,
+        /// The receipts, as in [`QueueAck`]. A receipt that has expired does not keep the next items back.
+        pub receipts: Vec<Receipt> [MAX_QUEUE_BATCH],
+        /// A name for the consumer, for people who look at the queue.
+        pub consumer: String [MAX_HOLDER_BYTES],
+        /// The most items to take, 1 to 100. Payloads of more than 3 MiB end the batch early.
+        pub max_items: u32,
+        /// Time for which the consumer has the items unless it extends it; absent uses the queue's.
+        pub visibility_timeout_ms: Option<u64>,
+    }
+    number: family::COORDINATION, 52;
+    reply: QueueAdvanced;
+    kind: |_| Kind::Write;
+    needs: |queue| read_and_write(&queue.name);
 }
 
 impl Default for QueueSettings {

@@ -8,15 +8,15 @@ use aspen_client::Client;
 use aspen_command::values::shown_value;
 use aspen_command::{Exit, Failure, Outcome, Text, ended_with};
 use aspen_coordination::limits::MAX_QUEUE_BATCH;
-use aspen_coordination::queue::{Delivered, QueueDequeue};
+use aspen_coordination::queue::{Delivered, QueueDequeue, Verdict};
 use clap::Args;
 use net_commands::Printer;
 use net_commands::input::parse_duration;
 use net_commands::process::Signals;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::worker::{Done, Worker};
+use super::worker::{Done, Next, Worker};
 use super::{millis, show};
 use crate::guarded::{WaitOptions, own_name, parse_ttl};
 
@@ -77,8 +77,18 @@ impl Dequeue {
                 let visibility = self.visibility.unwrap_or(VISIBILITY);
                 let name = &self.name;
                 let program = program.as_os_str();
-                let worker = Worker { client, name, visibility, program, arguments };
-                self.work(&worker, &consumer).await
+                let consumer = &consumer;
+                let is_forever = self.forever;
+                self.work(&Worker {
+                    client,
+                    name,
+                    visibility,
+                    program,
+                    arguments,
+                    consumer,
+                    is_forever,
+                })
+                .await
             }
         }
     }
@@ -138,17 +148,27 @@ impl Dequeue {
     }
 
     /// Runs the command for one item, or for one after the other.
-    async fn work(&self, worker: &Worker<'_>, consumer: &str) -> Result<Outcome, Failure> {
+    async fn work(&self, worker: &Worker<'_>) -> Result<Outcome, Failure> {
         let mut signals = Signals::listen()?;
         let visibility = Some(worker.visibility);
+        let mut next = None;
         loop {
-            let result = match self.take(worker.client, consumer, visibility, &mut signals).await {
-                Ok(Ok(items)) => match items.first() {
-                    Some(taken) => worker.work(taken, &mut signals).await,
-                    None => return Ok(nothing()),
-                },
-                Ok(Err(code)) => return Ok(ended_with(code)),
-                Err(error) => Err(error.into()),
+            let result = if let Some(Next { taken, asked }) = next.take() {
+                // A signal that came during the acknowledgement is for this process, not for the next command.
+                if let Ok(code) = timeout(Duration::ZERO, signals.next_code()).await {
+                    worker.give_back(&taken, Verdict::Release, None).await?;
+                    return Ok(ended_with(code));
+                }
+                worker.work((&taken, Some(asked)), &mut signals, &mut next).await
+            } else {
+                match self.take(worker.client, worker.consumer, visibility, &mut signals).await {
+                    Ok(Ok(items)) => match items.first() {
+                        Some(taken) => worker.work((taken, None), &mut signals, &mut next).await,
+                        None => return Ok(nothing()),
+                    },
+                    Ok(Err(code)) => return Ok(ended_with(code)),
+                    Err(error) => Err(error.into()),
+                }
             };
             match result {
                 Ok(Done { code, is_interrupted }) if !self.forever || is_interrupted => {

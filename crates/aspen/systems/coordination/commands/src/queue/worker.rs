@@ -8,7 +8,9 @@ use std::time::Duration;
 use aspen_api::{ApiError, Key};
 use aspen_client::{Client, Renewal};
 use aspen_command::{Exit, Failure};
-use aspen_coordination::queue::{Delivered, QueueAck, QueueExtend, QueueNack, Receipt, Verdict};
+use aspen_coordination::queue::{
+    Delivered, QueueAck, QueueAckAndDequeue, QueueExtend, QueueNack, Receipt, Verdict,
+};
 use net_commands::process::{Process, Signals};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -23,6 +25,16 @@ pub(super) struct Worker<'a> {
     pub(super) visibility: Duration,
     pub(super) program: &'a OsStr,
     pub(super) arguments: &'a [OsString],
+    pub(super) consumer: &'a str,
+    /// Whether it takes one item after the other.
+    pub(super) is_forever: bool,
+}
+
+/// An item that came with the acknowledgement of the item before it.
+pub(super) struct Next {
+    pub(super) taken: Delivered,
+    /// When the request left. It did not wait, so the visibility timeout began soon after.
+    pub(super) asked: Instant,
 }
 
 /// How a command ended.
@@ -34,10 +46,13 @@ pub(super) struct Done {
 
 impl Worker<'_> {
     /// Runs the command for an item, keeps the item meanwhile, and then acknowledges it or gives it back.
+    /// `asked` is that of [`Next`], if the item came that way. `next` gets the item that comes with the
+    /// acknowledgement, even if this item was lost.
     pub(super) async fn work(
         &self,
-        taken: &Delivered,
+        (taken, asked): (&Delivered, Option<Instant>),
         signals: &mut Signals,
+        next: &mut Option<Next>,
     ) -> Result<Done, Failure> {
         // `signals` go to the command, these say that they have come.
         let mut interruptions = Signals::listen()?;
@@ -51,7 +66,7 @@ impl Worker<'_> {
         let ended = tokio::select! {
             biased;
             code = process.end(signals) => Ok(code?),
-            why = self.keep(&taken.receipt) => Err(why),
+            why = self.keep(&taken.receipt, asked) => Err(why),
         };
         let code = match ended {
             Ok(code) => code,
@@ -62,6 +77,7 @@ impl Worker<'_> {
         };
         let is_interrupted = timeout_at(Instant::now(), interruptions.next()).await.is_ok();
         let is_settled = match (code, is_interrupted) {
+            (0, false) if self.is_forever => self.acknowledge_and_take(taken, next).await?,
             (0, _) => {
                 let name = self.name.clone();
                 let receipts = vec![taken.receipt.clone()];
@@ -78,6 +94,25 @@ impl Worker<'_> {
         } else {
             Err(self.lost(taken, "its time was over when the command ended"))
         }
+    }
+
+    /// Returns whether the item was still this worker's.
+    async fn acknowledge_and_take(
+        &self,
+        taken: &Delivered,
+        next: &mut Option<Next>,
+    ) -> Result<bool, ApiError> {
+        let request = QueueAckAndDequeue {
+            name: self.name.clone(),
+            receipts: vec![taken.receipt.clone()],
+            consumer: self.consumer.to_owned(),
+            max_items: 1,
+            visibility_timeout_ms: Some(millis(self.visibility)),
+        };
+        let asked = Instant::now();
+        let mut advanced = self.client.send(request).await?;
+        *next = advanced.items.pop().map(|taken| Next { taken, asked });
+        Ok(advanced.acknowledged.is_success())
     }
 
     fn start(&self, taken: &Delivered) -> Result<Process, Failure> {
@@ -100,7 +135,7 @@ impl Worker<'_> {
     }
 
     /// Extends the visibility timeout as long as that is possible, and returns why the item is lost.
-    async fn keep(&self, receipt: &Receipt) -> String {
+    async fn keep(&self, receipt: &Receipt, asked: Option<Instant>) -> String {
         let extend = async |within| {
             let extend = QueueExtend {
                 name: self.name.clone(),
@@ -109,6 +144,9 @@ impl Worker<'_> {
             };
             Ok(self.client.send_within(extend, within).await?.is_success)
         };
+        if let Some(asked) = asked.filter(|asked| asked.elapsed() < self.visibility / 3) {
+            return Renewal::new(self.visibility, asked).keep(extend).await;
+        }
         let now = Instant::now();
         let mut renewal = Renewal::new(self.visibility, now);
         // The request for the item may have waited: only an extension says how old the delivery is.
@@ -118,7 +156,7 @@ impl Worker<'_> {
         }
     }
 
-    async fn give_back(
+    pub(super) async fn give_back(
         &self,
         taken: &Delivered,
         verdict: Verdict,

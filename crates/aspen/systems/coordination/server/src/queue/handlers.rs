@@ -12,15 +12,16 @@ use aspen_coordination::limits::{
     MAX_COORDINATION_WAIT, MAX_HOLD, MAX_QUEUE_BATCH, MAX_QUEUE_BATCH_BYTES,
 };
 use aspen_coordination::queue::{
-    Delivered, ItemState, ItemsMoved, QueueAck, QueueAcknowledged, QueueCreate, QueueCreated,
-    QueueDelete, QueueDeleted, QueueDequeue, QueueDequeued, QueueEnqueue, QueueEnqueued,
-    QueueExtend, QueueItem, QueueNack, QueuePeek, QueuePeeked, QueuePurge, QueueRedrive,
-    QueueStatus, QueueStatusResult, Receipt, ReceiptResult, Secret,
+    Delivered, ItemState, ItemsMoved, QueueAck, QueueAckAndDequeue, QueueAcknowledged,
+    QueueAdvanced, QueueCreate, QueueCreated, QueueDelete, QueueDeleted, QueueDequeue,
+    QueueDequeued, QueueEnqueue, QueueEnqueued, QueueExtend, QueueItem, QueueNack, QueuePeek,
+    QueuePeeked, QueuePurge, QueueRedrive, QueueStatus, QueueStatusResult, Receipt, ReceiptResult,
+    Secret,
 };
 use bytes::Bytes;
 
 use super::item::Row;
-use super::machine::{QueueOperation, QueueReply};
+use super::machine::{Demand, QueueOperation, QueueReply};
 use super::state::{Queue, row_names};
 use crate::executor::Executor;
 use crate::limits::{MAX_QUEUE_ITEMS, MAX_QUEUE_LIFE};
@@ -201,18 +202,29 @@ pub(crate) async fn dequeue<S: KeyValueStore + Clone>(
     request: QueueDequeue,
 ) -> Result<QueueDequeued, ApiError> {
     let QueueDequeue { name, consumer, max_items, visibility_timeout_ms, wait_ms } = request;
-    check("number of items", max_items.into(), 1, MAX_QUEUE_BATCH as u64)?;
     check("wait in ms", wait_ms, 0, MAX_COORDINATION_WAIT.as_millis() as u64)?;
-    check_visibility(visibility_timeout_ms.unwrap_or(1))?;
-    let timeout_ms = visibility_timeout_ms;
-    let secret = Secret::draw()?;
-    let max_items = max_items as usize;
-    let operation = QueueOperation::Dequeue { consumer, max_items, timeout_ms, secret };
+    let operation = QueueOperation::Dequeue(demand(consumer, max_items, visibility_timeout_ms)?);
     let (secret, item_ids) = match queues.run(&name, caller.request_id, operation, wait_ms).await? {
         QueueReply::Delivered { secret, item_ids } => (secret, item_ids),
         other => return Err(refusal(&other)),
     };
-    let items = read_items(&queues.store, &name, &item_ids).await?;
+    Ok(QueueDequeued { items: read_delivered(&queues.store, &name, secret, item_ids).await? })
+}
+
+fn demand(consumer: String, max_items: u32, timeout_ms: Option<u64>) -> Result<Demand, ApiError> {
+    check("number of items", max_items.into(), 1, MAX_QUEUE_BATCH as u64)?;
+    check_visibility(timeout_ms.unwrap_or(1))?;
+    Ok(Demand { consumer, max_items: max_items as usize, timeout_ms, secret: Secret::draw()? })
+}
+
+/// The items of a delivery, with their payloads.
+async fn read_delivered<S: KeyValueStore>(
+    store: &S,
+    name: &Key,
+    secret: Secret,
+    item_ids: Vec<u64>,
+) -> Result<Vec<Delivered>, ApiError> {
+    let items = read_items(store, name, &item_ids).await?;
     let delivered = item_ids.into_iter().zip(items).filter_map(|(item_id, item)| {
         // The answer to a repeated request may come when others have had the item.
         let is_held = |row: &Row| {
@@ -222,7 +234,7 @@ pub(crate) async fn dequeue<S: KeyValueStore + Clone>(
         let receipt = Receipt { item_id, secret: secret.clone() };
         Some(Delivered { receipt, item: QueueItem { item_id, info: row.info, payload } })
     });
-    Ok(QueueDequeued { items: delivered.collect() })
+    Ok(delivered.collect())
 }
 
 pub(crate) async fn acknowledge<S: KeyValueStore + Clone>(
@@ -234,6 +246,24 @@ pub(crate) async fn acknowledge<S: KeyValueStore + Clone>(
     let acknowledge = QueueOperation::Acknowledge(receipts);
     match queues.run(&name, caller.request_id, acknowledge, 0).await? {
         QueueReply::Acknowledged { were_removed } => Ok(QueueAcknowledged { were_removed }),
+        other => Err(refusal(&other)),
+    }
+}
+
+pub(crate) async fn acknowledge_and_dequeue<S: KeyValueStore + Clone>(
+    queues: Queues<S>,
+    caller: Caller,
+    request: QueueAckAndDequeue,
+) -> Result<QueueAdvanced, ApiError> {
+    let QueueAckAndDequeue { name, receipts, consumer, max_items, visibility_timeout_ms } = request;
+    check("number of receipts", receipts.len() as u64, 1, MAX_QUEUE_BATCH as u64)?;
+    let demand = demand(consumer, max_items, visibility_timeout_ms)?;
+    let operation = QueueOperation::AcknowledgeAndDequeue(receipts, demand);
+    match queues.run(&name, caller.request_id, operation, 0).await? {
+        QueueReply::Advanced { were_removed, secret, item_ids } => {
+            let items = read_delivered(&queues.store, &name, secret, item_ids).await?;
+            Ok(QueueAdvanced { acknowledged: QueueAcknowledged { were_removed }, items })
+        }
         other => Err(refusal(&other)),
     }
 }

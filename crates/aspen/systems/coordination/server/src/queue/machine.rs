@@ -73,20 +73,33 @@ choice! {
             /// Items that are left for further steps.
             left: u64,
         } = 9,
+        /// Items were acknowledged, and the next ones delivered.
+        Advanced {
+            /// Whether an item was acknowledged, for each receipt.
+            were_removed: Vec<bool> [MAX_QUEUE_BATCH],
+            /// The secret of the new receipts.
+            secret: Secret,
+            /// The delivered items.
+            item_ids: Vec<u64> [MAX_QUEUE_BATCH],
+        } = 10,
     }
+}
+
+/// The items that a consumer asks for.
+pub(crate) struct Demand {
+    pub(crate) consumer: String,
+    pub(crate) max_items: usize,
+    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) secret: Secret,
 }
 
 /// What can be done with a queue.
 pub(crate) enum QueueOperation {
     Create(QueueSettings),
     Enqueue(Vec<NewItem>),
-    Dequeue {
-        consumer: String,
-        max_items: usize,
-        timeout_ms: Option<u64>,
-        secret: Secret,
-    },
+    Dequeue(Demand),
     Acknowledge(Vec<Receipt>),
+    AcknowledgeAndDequeue(Vec<Receipt>, Demand),
     GiveBack {
         receipt: Receipt,
         verdict: Verdict,
@@ -115,7 +128,15 @@ pub(crate) enum QueueOperation {
 }
 
 impl Queue {
-    fn carry_out(&mut self, operation: &QueueOperation, now_ms: LogTime) -> QueueReply {
+    fn dequeue(&mut self, demand: &Demand, now_ms: LogTime) -> Vec<u64> {
+        let timeout_ms = demand.timeout_ms.unwrap_or(self.settings().visibility_timeout_ms);
+        let deadline_ms = now_ms.plus_ms(timeout_ms);
+        let state = ItemState::InFlight { consumer: demand.consumer.clone(), deadline_ms };
+        self.deliver(demand.max_items, &demand.secret, &state)
+    }
+
+    fn carry_out(&mut self, operation: &QueueOperation, moment: Moment) -> QueueReply {
+        let Moment { now_ms, is_behind } = moment;
         let done = |is_success| QueueReply::Done { is_success };
         match operation {
             QueueOperation::Create(settings) => {
@@ -124,14 +145,22 @@ impl Queue {
                 done(is_new)
             }
             QueueOperation::Enqueue(items) => self.enqueue(items, now_ms),
-            QueueOperation::Dequeue { consumer, max_items, timeout_ms, secret } => {
-                let timeout_ms = timeout_ms.unwrap_or(self.settings().visibility_timeout_ms);
-                let deadline_ms = now_ms.plus_ms(timeout_ms);
-                let state = ItemState::InFlight { consumer: consumer.clone(), deadline_ms };
-                let item_ids = self.deliver(*max_items, secret, &state);
-                QueueReply::Delivered { secret: secret.clone(), item_ids }
+            QueueOperation::Dequeue(demand) => {
+                let item_ids = self.dequeue(demand, now_ms);
+                QueueReply::Delivered { secret: demand.secret.clone(), item_ids }
             }
-            QueueOperation::Acknowledge(receipts) => self.acknowledge(receipts),
+            QueueOperation::Acknowledge(receipts) => match self.acknowledge(receipts) {
+                Some(were_removed) => QueueReply::Acknowledged { were_removed },
+                None => QueueReply::TooLarge {},
+            },
+            QueueOperation::AcknowledgeAndDequeue(receipts, demand) => {
+                let Some(were_removed) = self.acknowledge(receipts) else {
+                    return QueueReply::TooLarge {};
+                };
+                // The acknowledgement may free the next item of a group. Consumers that wait get it first.
+                let item_ids = if is_behind { Vec::new() } else { self.dequeue(demand, now_ms) };
+                QueueReply::Advanced { were_removed, secret: demand.secret.clone(), item_ids }
+            }
             QueueOperation::GiveBack { receipt, verdict, delay_ms, error } => {
                 done(self.give_back(receipt, (*verdict, *delay_ms, error), now_ms))
             }
@@ -199,20 +228,20 @@ impl Machine for Queue {
 
     fn apply(&mut self, operation: &QueueOperation, moment: Moment) -> Option<QueueReply> {
         self.advance(moment.now_ms);
-        if let QueueOperation::Dequeue { .. } = operation
+        if let QueueOperation::Dequeue(_) = operation
             && (moment.is_behind
                 || self.items.next().is_empty()
                 || self.items.in_flight() >= MAX_QUEUE_IN_FLIGHT)
         {
             return None;
         }
-        let answer = self.carry_out(operation, moment.now_ms);
+        let answer = self.carry_out(operation, moment);
         self.clean(if self.unclean.len() > MAX_UNCLEAN { MAX_ROWS } else { CLEANUP_BATCH });
         Some(answer)
     }
 
     fn is_in_line(operation: &QueueOperation) -> bool {
-        matches!(operation, QueueOperation::Dequeue { .. })
+        matches!(operation, QueueOperation::Dequeue(_))
     }
 
     fn adds_data(operation: &QueueOperation) -> bool {
@@ -220,8 +249,8 @@ impl Machine for Queue {
     }
 
     fn consumes(operation: &QueueOperation) -> bool {
-        use QueueOperation::{Acknowledge, Dequeue, Extend};
-        matches!(operation, Dequeue { .. } | Acknowledge(_) | Extend { .. })
+        use QueueOperation::{Acknowledge, AcknowledgeAndDequeue, Dequeue, Extend};
+        matches!(operation, Dequeue(_) | Acknowledge(_) | AcknowledgeAndDequeue(..) | Extend { .. })
     }
 
     fn refuse(&self, _: &QueueOperation, _: LogTime) -> QueueReply {

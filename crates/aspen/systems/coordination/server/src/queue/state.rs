@@ -211,11 +211,13 @@ impl Queue {
         if is_in_flight && row.secret == *secret { self.items.take(*item_id) } else { None }
     }
 
-    pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> QueueReply {
+    /// Removes items, and returns for each receipt whether it was valid. `None` if the payloads are too large for
+    /// one transaction; nothing changes then.
+    pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> Option<Vec<bool>> {
         let rows = receipts.iter().filter_map(|receipt| self.items.rows().get(&receipt.item_id));
         let bytes: usize = rows.map(|row| row.payload_bytes as usize).sum();
         if bytes > MAX_FREED && receipts.len() > 1 {
-            return QueueReply::TooLarge {};
+            return None;
         }
         let removed = receipts.iter().map(|receipt| {
             let Some(row) = self.take_delivered(receipt) else { return false };
@@ -223,7 +225,7 @@ impl Queue {
             self.state.acknowledged += 1;
             true
         });
-        QueueReply::Acknowledged { were_removed: removed.collect() }
+        Some(removed.collect())
     }
 
     pub(super) fn give_back(

@@ -5,9 +5,10 @@ use aspen_api::KeyValueStore;
 use aspen_api::limits::MAX_VALUE_BYTES;
 use aspen_coordination::limits::MAX_QUEUE_BATCH;
 use aspen_coordination::queue::{
-    DeadReason, Delivered, ItemState, NewItem, QueueAck, QueueCreate, QueueDelete, QueueDequeue,
-    QueueEnqueue, QueueExtend, QueueItem, QueueNack, QueuePart, QueuePeek, QueuePurge,
-    QueueRedrive, QueueSettings, QueueStatus, QueueStatusResult, Receipt, Secret, Verdict,
+    DeadReason, Delivered, ItemState, NewItem, QueueAck, QueueAckAndDequeue, QueueCreate,
+    QueueDelete, QueueDequeue, QueueEnqueue, QueueExtend, QueueItem, QueueNack, QueuePart,
+    QueuePeek, QueuePurge, QueueRedrive, QueueSettings, QueueStatus, QueueStatusResult, Receipt,
+    Secret, Verdict,
 };
 use aspen_kv::{Command, HistoryKind, ReplicatedState};
 
@@ -20,6 +21,16 @@ pub(crate) fn dequeue(max_items: u32, wait_ms: u64) -> QueueDequeue {
 
 pub(crate) fn ack(taken: &Delivered) -> QueueAck {
     QueueAck { name: name("mail"), receipts: vec![taken.receipt.clone()] }
+}
+
+fn ack_and_dequeue(taken: &Delivered) -> QueueAckAndDequeue {
+    QueueAckAndDequeue {
+        name: name("mail"),
+        receipts: vec![taken.receipt.clone()],
+        consumer: "worker".to_owned(),
+        max_items: 1,
+        visibility_timeout_ms: None,
+    }
 }
 
 pub(crate) fn nack(taken: &Delivered, verdict: Verdict) -> QueueNack {
@@ -318,4 +329,46 @@ async fn the_next_leader_knows_older_answers_too() {
     let repeated = next.ask_once(enqueue("a"), 101).await.unwrap().items;
     assert_eq!(repeated[0].item_id, 1);
     assert_eq!(status(&next).await.total_enqueued, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_acknowledges_an_item_and_takes_the_next_in_one_write() {
+    let node = Node::start();
+    let added = add(&node, vec![NewItem::new("a"); 10]).await;
+    let writes = || node.store.0.header().unwrap().applied_revision.0;
+    let before = writes();
+    let mut items = take(&node, 1).await;
+    let mut done = Vec::new();
+    while let Some(taken) = items.first() {
+        done.push(taken.item.item_id);
+        let advanced = node.ask(ack_and_dequeue(taken)).await.unwrap();
+        assert!(advanced.acknowledged.is_success());
+        items = advanced.items;
+    }
+    assert_eq!((done, writes() - before), (added, 1 + 10));
+    assert_eq!(status(&node).await.total_acknowledged, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn acknowledging_and_taking_happens_once_and_also_with_an_old_receipt() {
+    let node = Node::start();
+    add(&node, vec![NewItem::new("a"); 4]).await;
+    let request = ack_and_dequeue(&take(&node, 1).await[0]);
+    let first = node.ask_once(request.clone(), 1_000).await.unwrap();
+    let next = node.successor();
+    assert_eq!(next.ask_once(request.clone(), 1_000).await.unwrap(), first);
+    let late = next.ask(request).await.unwrap();
+    assert_eq!((late.acknowledged.is_success(), ids(&late.items)), (false, vec![3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_acknowledges_overtakes_no_consumer_that_waits() {
+    let node = Node::start();
+    add(&node, vec![grouped("a", "g"), grouped("b", "g")]).await;
+    let first = take(&node, 1).await;
+    let waiting = tokio::spawn(node.ask_once(dequeue(1, 60_000), 1_000));
+    node.pass(1).await;
+    let advanced = node.ask(ack_and_dequeue(&first[0])).await.unwrap();
+    assert!(advanced.acknowledged.is_success() && advanced.items.is_empty());
+    assert_eq!(ids(&waiting.await.unwrap().unwrap().items), [2]);
 }

@@ -14,9 +14,9 @@ use aspen_coordination::limiter::{Rate, RateAcquire, RateAvailable, RateReset};
 use aspen_coordination::lock::{LockAcquire, LockRelease, LockRenew, LockStatus};
 use aspen_coordination::objects::{ListObjects, ObjectKind};
 use aspen_coordination::queue::{
-    NewItem, QueueAck, QueueCreate, QueueDelete, QueueDequeue, QueueEnqueue, QueueExtend,
-    QueueNack, QueuePart, QueuePeek, QueuePurge, QueueRedrive, QueueSettings, QueueStatus, Receipt,
-    Secret, Verdict,
+    NewItem, QueueAck, QueueAckAndDequeue, QueueCreate, QueueDelete, QueueDequeue, QueueEnqueue,
+    QueueExtend, QueueNack, QueuePart, QueuePeek, QueuePurge, QueueRedrive, QueueSettings,
+    QueueStatus, Receipt, Secret, Verdict,
 };
 use aspen_coordination::registry::{
     Health, InstanceInfo, MetadataPair, ServiceDeregister, ServiceDiscover, ServiceGet,
@@ -165,6 +165,13 @@ fn queues(n: &Key) -> Vec<String> {
         line(&QueueStatus { name: name() }),
         line(&QueueRedrive { name: name(), item_id: Some(4) }),
         line(&QueuePurge { name: name(), is_dead_only: true }),
+        line(&QueueAckAndDequeue {
+            name: name(),
+            receipts: vec![receipt()],
+            consumer: "c".to_owned(),
+            max_items: 5,
+            visibility_timeout_ms: Some(2),
+        }),
     ]
 }
 

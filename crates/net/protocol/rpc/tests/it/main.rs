@@ -3,6 +3,7 @@
 
 mod chaos;
 mod cold_start;
+mod counts;
 mod drops;
 mod hostile;
 mod node;

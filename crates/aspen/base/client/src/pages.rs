@@ -15,9 +15,9 @@ use crate::watch_stream::Subscription;
 
 /// The pages of a request, one after the other. Any member continues where another one stopped.
 ///
-/// A watch is the endless pages of a [`ReadChanges`] with a `wait_ms`. A member pushes them on a stream that all
-/// watches of the client share. A page has about 1,000 changes at most, and an empty page comes at the latest
-/// after `wait_ms`. `consistency` applies to the first page; the others continue it.
+/// A watch is the endless pages of a [`ReadChanges`] with a `wait_ms`. A member pushes them on a stream that
+/// all watches of the client share. A page has about 1,000 changes at most, and an empty page comes at the
+/// latest after `wait_ms`. `consistency` applies to the first page; the others continue it.
 pub struct Pages<R> {
     client: Client,
     next: Option<R>,

@@ -146,7 +146,7 @@ impl Queue {
         done.is_success().then_some(()).ok_or_else(|| self.lost())
     }
 
-    /// Removes a message that is done, and takes the next message if one is ready. It is one write. Also returns
+    /// Removes a message that is done, and takes the next message if one is ready, in one write. Also returns
     /// the error of an acknowledgement that came too late.
     pub(crate) async fn acknowledge_and_dequeue(
         &self,

@@ -318,7 +318,7 @@ request! {
 
     /// Removes items that a consumer is done with, and takes the next items, in one write.
     ///
-    /// It never waits, so that the acknowledgement is not delayed. It takes no items while other consumers wait.
+    /// It never waits, so the acknowledgement is not delayed. It takes no items while other consumers wait.
     /// If it returns none, wait with [`QueueDequeue`].
     pub struct QueueAckAndDequeue {
         /// The queue's name.

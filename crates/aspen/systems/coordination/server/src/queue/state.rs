@@ -211,8 +211,8 @@ impl Queue {
         if is_in_flight && row.secret == *secret { self.items.take(*item_id) } else { None }
     }
 
-    /// Removes items, and returns for each receipt whether it was valid. `None` if the payloads are too large for
-    /// one transaction; nothing changes then.
+    /// Removes items, and returns for each receipt whether it was valid. `None` if the payloads are too large
+    /// for one transaction; nothing changes then.
     pub(super) fn acknowledge(&mut self, receipts: &[Receipt]) -> Option<Vec<bool>> {
         let rows = receipts.iter().filter_map(|receipt| self.items.rows().get(&receipt.item_id));
         let bytes: usize = rows.map(|row| row.payload_bytes as usize).sum();

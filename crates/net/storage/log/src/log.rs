@@ -213,6 +213,14 @@ impl<D: Completion> Log<D> {
         self.shared.wake_writer();
     }
 
+    /// Syncs and closes the log's file soon, so that a quiet log holds none. The next write opens it again.
+    pub fn close_file(&self) {
+        let was_open = self.shared.lock().close_file();
+        if was_open {
+            self.shared.wake_writer();
+        }
+    }
+
     /// The entries of `range` that are in the log. The first is returned whatever its size, the
     /// others while the payloads of all stay within `max_bytes`.
     pub fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<LogEntry>, LogError> {
@@ -372,7 +380,7 @@ impl<D: Completion> Log<D> {
         self.shared.lock().overflow(payload_bytes)
     }
 
-    /// Keeps new segments below a size. They are never smaller than those of [`Log::set_small_segments`].
+    /// Keeps new segments below a size. A size below that of [`Log::set_small_segments`] counts as that size.
     pub fn limit_segments(&self, bytes: u64) {
         self.shared.lock().segment_limit = bytes;
     }

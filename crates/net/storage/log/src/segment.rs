@@ -1,7 +1,7 @@
 //! A segment: one file of the log.
 //!
 //! Invariants:
-//! - The file handle is set once the header is durable, and stays open while the segment is written.
+//! - The file handle is set once the header is durable. After a close, the next write opens the file again.
 //! - The file never grows beyond `capacity`.
 
 use std::io;
@@ -86,7 +86,7 @@ impl Segment {
         let _ = blocks.try_for_each(|at| file.prepare(at, BLOCK_BYTES as usize));
     }
 
-    /// Closes the file, which is written no more. A process may have fewer open files than a log has segments.
+    /// Closes the file. A process may have fewer open files than a log has segments.
     pub(crate) fn close(&self) {
         *lock(&self.file) = None;
     }

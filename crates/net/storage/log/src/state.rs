@@ -28,6 +28,8 @@ use crate::segment::{Segment, capacity_for};
 pub struct LogOptions {
     /// Bytes of a segment. Purging frees whole segments; each costs two more syncs.
     pub segment_bytes: u64,
+    /// Bytes of the first segment of an opening, if that is less. A log that stays small then reserves little.
+    pub first_segment_bytes: u64,
     /// Bytes that a segment may have if the log grows: each is twice as large as the one before, from the
     /// opening on.
     pub max_segment_bytes: u64,
@@ -41,6 +43,7 @@ impl Default for LogOptions {
     fn default() -> Self {
         Self {
             segment_bytes: 8 << 20,
+            first_segment_bytes: u64::MAX,
             max_segment_bytes: 8 << 20,
             cache_bytes: 8 << 20,
             read_bytes: 1 << 20,
@@ -50,6 +53,8 @@ impl Default for LogOptions {
 
 /// The part of a segment that new ones have on a disk that is almost full.
 const LOW_SPACE_DIVISOR: u64 = 32;
+/// The factor by which segments grow until they have [`LogOptions::segment_bytes`].
+const EARLY_GROWTH: u64 = 16;
 
 /// What a log has done since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,6 +78,8 @@ pub(crate) enum Op {
     Write(Arc<Segment>, u64, Vec<u8>),
     /// Remove the files of segments.
     Remove(Vec<Arc<Segment>>),
+    /// Close a segment's file until the next write.
+    Close(Arc<Segment>),
 }
 
 /// A point of the log below which everything is durable.
@@ -133,6 +140,8 @@ pub(crate) struct State<D> {
     active: Arc<Segment>,
     /// Offset in it at which the next record will stand.
     end: u64,
+    /// Whether its file is closed once the queue is done.
+    is_file_closed: bool,
     queue: VecDeque<Op>,
     /// To be called when everything queued is durable.
     pub completions: Vec<D>,
@@ -206,6 +215,7 @@ impl<D> State<D> {
             segments: segments.into_iter().map(|s| (s.sequence, s)).collect(),
             active,
             end,
+            is_file_closed: false,
             queue: VecDeque::new(),
             completions: Vec::new(),
             early: Vec::new(),
@@ -219,7 +229,7 @@ impl<D> State<D> {
             waiting: None,
             is_retry_due: false,
             waits_for_space: false,
-            next_bytes: options.segment_bytes,
+            next_bytes: options.first_segment_bytes.min(options.segment_bytes),
             segment_limit: u64::MAX,
             first_opened: 0,
             is_frugal,
@@ -251,13 +261,13 @@ impl<D> State<D> {
 
     fn open_segment(&mut self, sequence: u64, previous_end: u64, record_bytes: usize) {
         let least = self.options.segment_bytes / LOW_SPACE_DIVISOR;
-        let nominal = if self.is_frugal {
-            least
+        let limit = if self.is_frugal { 0 } else { self.segment_limit / least.max(1) * least };
+        let capacity = capacity_for(self.next_bytes.min(limit.max(least)), record_bytes);
+        self.next_bytes = if self.next_bytes < self.options.segment_bytes {
+            (capacity.max(self.next_bytes) * EARLY_GROWTH).min(self.options.segment_bytes)
         } else {
-            self.next_bytes.min(self.segment_limit / least.max(1) * least).max(least)
+            (self.next_bytes * 2).min(self.options.max_segment_bytes)
         };
-        self.next_bytes = (self.next_bytes * 2).min(self.options.max_segment_bytes);
-        let capacity = capacity_for(nominal, record_bytes);
         let header = SegmentHeader {
             log_id: self.log_id,
             sequence,
@@ -316,6 +326,7 @@ impl<D> State<D> {
             }
         }
         self.end += size as u64;
+        self.is_file_closed = false;
         self.counters.bytes += size as u64;
         Ok(position)
     }
@@ -418,6 +429,17 @@ impl<D> State<D> {
         if !dropped.is_empty() {
             self.queue.push_back(Op::Remove(dropped.into_values().collect()));
         }
+    }
+
+    /// Queues the closing of the newest segment's file. Returns whether that file was open.
+    pub(crate) fn close_file(&mut self) -> bool {
+        // A damaged file may have lost its name, and could not be opened again.
+        let is_due = !self.is_file_closed && self.damage.is_none();
+        if is_due {
+            self.is_file_closed = true;
+            self.queue.push_back(Op::Close(self.active.clone()));
+        }
+        is_due
     }
 
     /// The segment before one.

@@ -39,6 +39,7 @@ impl Outcomes {
 fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 2_048,
+        first_segment_bytes: 2_048,
         max_segment_bytes: 2_048,
         cache_bytes: 256,
         read_bytes: 1_000,
@@ -65,6 +66,7 @@ pub(crate) enum Step {
     Truncate(usize),
     Purge(usize),
     Jump,
+    Close,
     Turn,
 }
 
@@ -76,6 +78,7 @@ pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (1usize..5).prop_map(Step::Truncate),
         1 => (1usize..8).prop_map(Step::Purge),
         1 => Just(Step::Jump),
+        2 => Just(Step::Close),
         4 => Just(Step::Turn),
     ];
     prop::collection::vec(step, 1..40)
@@ -153,12 +156,29 @@ impl Model {
                 self.purged = Some(id);
                 log.purge(id)
             }
+            Step::Close => {
+                log.close_file();
+                Ok(())
+            }
             Step::Turn => {
                 write_batch(log.shared());
                 Ok(())
             }
         }
     }
+}
+
+#[test]
+fn a_log_starts_with_a_small_segment_and_soon_has_usual_ones() {
+    let options = LogOptions { first_segment_bytes: 4 << 10, ..LogOptions::default() };
+    let log = Log::open_manual(Arc::new(MemoryDisk::new()), ID, options).unwrap();
+    let mut sizes = vec![log.file_bytes() >> 10];
+    for index in 0..600 {
+        log.append([entry(1, index, 2_000)], Ack(Outcomes::default(), 0)).unwrap();
+        sizes.push(log.file_bytes() >> 10);
+    }
+    sizes.dedup();
+    assert_eq!(sizes, [4, 4 + 64, 4 + 64 + 1_024, 4 + 64 + 1_024 + 8_192]);
 }
 
 proptest! {

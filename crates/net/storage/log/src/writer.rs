@@ -32,7 +32,7 @@ const SMALL_WRITE_BYTES: usize = 32 << 10;
 /// Called once when everything appended before it is durable (or written, if that is all it was told to wait
 /// for), or cannot be.
 pub trait Completion: Send + 'static {
-    /// Runs on the writer's thread; must not block.
+    /// Runs on the writer's thread, and delays its next batch.
     fn complete(self, result: io::Result<()>);
 }
 
@@ -259,9 +259,8 @@ impl<D> Files<'_, D> {
         while let Some(op) = ops.front() {
             match op {
                 Op::Write(segment, offset, bytes) => {
-                    let file = segment
-                        .file()
-                        .ok_or_else(|| Stop::Failed(io::Error::other("segment not open")))?;
+                    let file = segment.open(&*self.shared.disk).map_err(Stop::Failed)?;
+                    segment.set_file(file.clone());
                     file.write_at(bytes, *offset).map_err(Stop::of_write)?;
                     self.dirty = Some(file.clone());
                     if !is_buffered && bytes.len() <= SMALL_WRITE_BYTES {
@@ -275,6 +274,11 @@ impl<D> Files<'_, D> {
                     self.open(segment, header)?;
                 }
                 Op::Remove(segments) => removed.extend(segments.iter().cloned()),
+                Op::Close(segment) => {
+                    // Another handle of the file might not report a write that has failed.
+                    self.sync().map_err(Stop::Failed)?;
+                    segment.close();
+                }
             }
             ops.pop_front();
         }

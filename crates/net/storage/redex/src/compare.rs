@@ -35,7 +35,7 @@ pub(crate) struct Mismatch {
 
 impl Mismatch {
     fn find(store: &Store, registry: &Registry) -> Self {
-        let held = store.all();
+        let held = store.unsorted();
         let led = held.iter().filter(|held| held.running().is_ok_and(ReplicaHandle::leads));
         let names = registry.names();
         if names.closed.is_some() {

@@ -17,11 +17,16 @@ pub const MAX_LOG_BATCH_EVENTS: usize = 65_536;
 pub const MAX_GROUPED_BYTES: usize = 64 << 10;
 const _: () = assert!(MAX_GROUPED_BYTES <= MAX_LOG_BATCH_EVENTS);
 /// Maximum number of logs that one node holds; each has a task and about 16 KiB of memory beside its newest
-/// events.
-pub const MAX_LOGS: usize = 4_096;
+/// events, and 20 KiB on disk. A sleeping log holds no open file.
+pub const MAX_LOGS: usize = 16_384;
+/// Maximum number of sleeping logs that a node wakes at once for elections and for nodes that return. An append
+/// shares the disk and the network with them.
+pub const MAX_BACKGROUND_WAKEUPS: usize = 16;
 /// Bytes of the newest events that a log keeps in memory.
 pub const LOG_CACHE_BYTES: usize = 1 << 20;
-/// Bytes of a log's first segment; old events are dropped by whole segments.
+/// Bytes of a log's first segment: one block. Larger segments follow as the log grows.
+pub const FIRST_LOG_SEGMENT_BYTES: u64 = 4 << 10;
+/// Bytes of a usual segment; old events are dropped by whole segments.
 pub const LOG_SEGMENT_BYTES: u64 = 4 << 20;
 /// Maximum size in bytes of a segment of a log that grows fast.
 pub const MAX_LOG_SEGMENT_BYTES: u64 = 64 << 20;
@@ -38,6 +43,8 @@ pub const MAX_NOTES: u64 = 20_000;
 pub const MAX_NOTES_BYTES: u64 = 32 << 20;
 /// Time between two signs of a log's leader. Three are missing before another member takes over.
 pub const LOG_HEARTBEAT: Duration = Duration::from_millis(500);
+/// Time between two heartbeats of a node to each node with which it shares a log.
+pub const NODE_HEARTBEAT: Duration = Duration::from_secs(1);
 /// Maximum number of runs of a node that its data folder remembers, with 60 bytes each. A peer that last met
 /// the node before them cannot tell whether the folder is an old copy.
 pub const MAX_REMEMBERED_RUNS: usize = 64;
@@ -47,6 +54,8 @@ pub const MAX_REMEMBERED_PEERS: usize = 1_024;
 /// Maximum number of nodes that a node asks for their loads in one interval. In a larger mesh, the answers are
 /// older.
 pub const MAX_SURVEYED_NODES: usize = 16;
+/// The same for nodes that it has asked before. Each question may need a new session.
+pub const MAX_RESURVEYED_NODES: usize = 4;
 /// Maximum number of logs whose reads a node counts, with 100 bytes each.
 pub const MAX_COUNTED_LOGS: usize = 1_024;
 /// Maximum number of logs whose reads a node tells with its load, with 40 bytes each.

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a node never leaves a list that is reachable and open, whatever other nodes report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ const ROUNDS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mil
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 /// Times after which a node is asked again: one that follows the same list, and any other.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_secs(300), Duration::from_secs(1));
+/// Minimum time between two repeated questions to nodes that follow the same list.
+const POLL_SPACING: Duration = Duration::from_secs(30);
 /// Time between two checks whether the list can be used. The first one leaves a new node time to find its
 /// peers.
 const CHECK_TIME: Duration = Duration::from_secs(3);
@@ -41,6 +43,8 @@ pub(crate) struct ListExchange {
     registry: Arc<Registry>,
     /// When each node is asked next.
     due: BTreeMap<NodeId, Instant>,
+    /// The nodes whose last answer was this node's list.
+    agreeing: BTreeSet<NodeId>,
     /// The list that this node followed when it asked them.
     list: Option<String>,
     check_at: Instant,
@@ -104,7 +108,14 @@ pub(crate) fn describe_others(registry: &Registry) -> Option<String> {
 impl ListExchange {
     pub(crate) fn new(logs: Logs, registry: Arc<Registry>) -> Self {
         let check_at = Instant::now() + CHECK_TIME;
-        Self { logs, registry, due: BTreeMap::new(), list: None, check_at }
+        Self {
+            logs,
+            registry,
+            due: BTreeMap::new(),
+            agreeing: BTreeSet::new(),
+            list: None,
+            check_at,
+        }
     }
 
     /// Runs for as long as the node stores logs.
@@ -165,6 +176,10 @@ impl ListExchange {
         let is_same_list = std::mem::replace(&mut self.list, list.clone()) == list;
         self.due.retain(|node, _| is_same_list && nodes.contains(node));
         lock(&self.registry.others).retain(|node, _| nodes.contains(node));
+        // In a large mesh, only a few of the nodes that follow the same list are asked again.
+        let polled = self.logs.node.polled(&nodes);
+        self.agreeing.retain(|node| self.due.contains_key(node));
+        nodes.retain(|node| polled.contains(node) || !self.agreeing.contains(node));
         nodes.retain(|node| self.due.get(node).is_none_or(|due| *due <= now));
         // Each node is asked eventually, however many there are.
         nodes.sort_by_key(|node| self.due.get(node).copied());
@@ -174,9 +189,13 @@ impl ListExchange {
         let mut lists = Vec::new();
         for (node, answer) in nodes.into_iter().zip(answers) {
             let mut again = POLL_INTERVAL.1;
+            self.agreeing.remove(&node);
             match answer {
                 Ok(Some(theirs)) if Some(&theirs.home.id) == list.as_ref() => {
-                    again = POLL_INTERVAL.0;
+                    let last =
+                        self.due.values().max().map(|due| due.saturating_duration_since(now));
+                    again = POLL_INTERVAL.0.max(last.unwrap_or_default() + POLL_SPACING);
+                    self.agreeing.insert(node);
                     others.remove(&node);
                     lists.push(theirs);
                 }

@@ -3,6 +3,7 @@
 //!
 //! Invariants:
 //! - A node polls at most [`MAX_SURVEYED_NODES`] other nodes per interval.
+//! - A question carries the sender's own load. So in a large mesh, a node asks again only when that has changed.
 //! - A node takes part in one optional move at a time, however many leaders ask.
 
 use std::collections::BTreeMap;
@@ -10,12 +11,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net_node::NodeId;
+use net_node::limits::MAX_FULLY_POLLED_NODES;
 use net_placement::{Candidate, Heat, Load, Standing, Topology, faded};
 use net_types::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::limits::{MAX_COUNTED_LOGS, MAX_MOVE_PAUSE, MAX_REPORTED_LOGS, MAX_SURVEYED_NODES};
+use crate::limits::{
+    MAX_COUNTED_LOGS, MAX_MOVE_PAUSE, MAX_REPORTED_LOGS, MAX_RESURVEYED_NODES, MAX_SURVEYED_NODES,
+};
 use crate::plan::Presence;
 use crate::protocol::LogsResult;
 use crate::store::{Store, run_blocking};
@@ -51,6 +55,10 @@ pub(crate) struct PlacementState {
     pub(crate) interval: Duration,
     /// When each node was asked, and its answer.
     loads: BTreeMap<NodeId, (Instant, Option<NodeLoad>)>,
+    /// This node's load at its last clear change, the time of that change, and when it was last measured.
+    own: Option<(NodeLoad, Instant, Instant)>,
+    /// When each node was last sent this node's load.
+    told: BTreeMap<NodeId, Instant>,
     /// The leader for whose move this node is reserved, and until when.
     reserved: Option<(NodeId, Instant)>,
     /// The bytes that are read through this node, by the ids of the logs, with times since `created`.
@@ -67,7 +75,9 @@ impl PlacementState {
         let heat = Heat::new(MAX_COUNTED_LOGS);
         let created = Instant::now();
         let loads = BTreeMap::new();
-        Self { interval, loads, reserved: None, heat, created, calm: None, moving: None }
+        let told = BTreeMap::new();
+        let own = None;
+        Self { interval, loads, own, told, reserved: None, heat, created, calm: None, moving: None }
     }
 
     fn now_ms(&self) -> u64 {
@@ -119,23 +129,66 @@ impl Logs {
         Topology { nodes: nodes.iter().map(candidate).collect() }
     }
 
+    /// This node's load and the time of its last clear change. Measures it once per interval.
+    async fn measure_load(&self) -> Option<(NodeLoad, Instant)> {
+        let (known, interval) = {
+            let placing = lock(&self.placing);
+            (placing.own.clone(), placing.interval)
+        };
+        let (load, changed) = match known {
+            Some((load, changed, at)) if at.elapsed() < interval => return Some((load, changed)),
+            known => {
+                let new = self.own_load().await.ok()?;
+                let same = known.filter(|(load, ..)| load.is_like(&new));
+                same.map_or((new, Instant::now()), |(load, changed, _)| (load, changed))
+            }
+        };
+        lock(&self.placing).own = Some((load.clone(), changed, Instant::now()));
+        Some((load, changed))
+    }
+
+    /// Takes the load that another node has sent with its question, and returns this node's load.
+    pub(crate) async fn exchange_loads(
+        &self,
+        node: NodeId,
+        load: Option<NodeLoad>,
+    ) -> LogsResult<NodeLoad> {
+        if let Some(load) = load.filter(|load| load.reads.len() <= MAX_REPORTED_LOGS) {
+            lock(&self.placing).loads.insert(node, (Instant::now(), Some(load)));
+        }
+        self.own_load().await
+    }
+
     /// Asks the nodes with the oldest answers for their loads, as far as these are due.
     pub(crate) async fn survey(&self) {
         let mut nodes = self.storage_nodes("");
+        let own =
+            if nodes.len() > MAX_FULLY_POLLED_NODES { self.measure_load().await } else { None };
         {
             let mut placing = lock(&self.placing);
             placing.loads.retain(|node, _| nodes.contains(node));
-            let asked = |node: &NodeId| placing.loads.get(node).map(|(asked, _)| *asked);
+            placing.told.retain(|node, _| nodes.contains(node));
+            let asked = |node: &NodeId| placing.told.get(node).copied();
             let is_due =
                 |node: &NodeId| asked(node).is_none_or(|it| it.elapsed() >= placing.interval);
             let recent = nodes.iter().filter(|node| !is_due(node)).count();
-            nodes.retain(is_due);
+            let is_current = |node: &NodeId| {
+                let has_answered = placing.loads.get(node).is_some_and(|(_, load)| load.is_some());
+                has_answered
+                    && own.as_ref().is_some_and(|(_, changed)| asked(node) >= Some(*changed))
+            };
+            nodes.retain(|node| is_due(node) && !is_current(node));
             nodes.sort_by_key(asked);
-            nodes.truncate(MAX_SURVEYED_NODES.saturating_sub(recent));
+            let new = nodes.iter().filter(|node| asked(node).is_none()).count();
+            let most = (recent + new).clamp(MAX_RESURVEYED_NODES, MAX_SURVEYED_NODES);
+            nodes.truncate(most.saturating_sub(recent));
         }
+        let own = own.map(|(load, _)| load);
         let ask = async |node: NodeId| {
-            let load = self.ask_replica(node, "load", &()).await.ok();
-            lock(&self.placing).loads.insert(node, (Instant::now(), load));
+            let load = self.ask_replica(node, "load", &own).await.ok();
+            let mut placing = lock(&self.placing);
+            placing.loads.insert(node, (Instant::now(), load));
+            placing.told.insert(node, Instant::now());
         };
         join_all(nodes.into_iter().map(ask)).await;
     }
@@ -174,7 +227,7 @@ impl Logs {
 
 /// A replica that is moving away does not count: its node hears last that the move is over.
 fn used_bytes(store: &Store) -> u64 {
-    let held = store.all();
+    let held = store.unsorted();
     let staying = held.iter().filter_map(|held| held.running().ok()).filter(|handle| {
         let manifest = handle.manifest();
         let next = manifest.change.as_ref().map_or(&[][..], |change| &change.next);
@@ -184,6 +237,15 @@ fn used_bytes(store: &Store) -> u64 {
 }
 
 impl NodeLoad {
+    /// Whether a later load differs too little to tell other nodes. Counts of reads fade, and are always told.
+    fn is_like(&self, later: &Self) -> bool {
+        let is_near = |one: u64, other: u64| one.abs_diff(other) <= one / 32;
+        is_near(self.used_bytes, later.used_bytes)
+            && is_near(self.free_bytes, later.free_bytes)
+            && self.reads.is_empty()
+            && later.reads.is_empty()
+    }
+
     fn load(&self) -> Load {
         let Self { used_bytes, free_bytes, .. } = *self;
         Load { used_bytes, free_bytes, capacity_bytes: used_bytes.saturating_add(free_bytes) }

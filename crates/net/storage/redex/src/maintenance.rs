@@ -21,6 +21,8 @@ use crate::{Logs, Manifest, StorageOptions};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while logs move one after the other.
 const BUSY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A check looks at each log. So the time between two checks has one more interval for so many logs.
+const LOGS_PER_INTERVAL: usize = 1_000;
 /// Time that one look spends on telling the list where logs have moved.
 const LIST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time until the list is told again that did not answer, and between two searches for lost leaders.
@@ -51,13 +53,26 @@ impl Task for Maintainer {
         drop(store);
         self.comparison.reconcile(&self.logs, &registry).await;
         self.tell_moves(&held, &registry).await;
+        wake_outdated(&held, &registry);
         self.find_newer_members(&held).await;
         if list.is_some_and(|held| held.running().is_ok_and(ReplicaHandle::leads))
             && let Err(error) = self.logs.shorten(&registry).await
         {
             tracing::debug!(target: "net::logs", %error, "cannot shorten the list of names");
         }
-        if self.replication.is_busy() { BUSY_CHECK_INTERVAL } else { CHECK_INTERVAL }
+        let interval =
+            if self.replication.is_busy() { BUSY_CHECK_INTERVAL } else { CHECK_INTERVAL };
+        interval * (1 + held.len() / LOGS_PER_INTERVAL) as u32
+    }
+}
+
+/// Wakes the replicas that have slept through a move of their log. They then hear of it from the others.
+fn wake_outdated(held: &[Arc<LocalLog>], registry: &Registry) {
+    for handle in held.iter().filter_map(|held| held.running().ok()).filter(|it| it.is_asleep()) {
+        let known = handle.manifest();
+        if registry.names().by_id(&known.id).is_some_and(|listed| listed.epoch > known.epoch()) {
+            handle.wake();
+        }
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Subject<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) members: &'a [NodeId],
     pub(crate) leader: NodeId,
-    /// The bytes of its events, and of the segment that each replica reserves.
+    /// The bytes of its events, and of one usual segment.
     pub(crate) weight: u64,
     /// The bytes of it that were read lately through a node.
     pub(crate) reads: &'a dyn Fn(NodeId) -> u64,

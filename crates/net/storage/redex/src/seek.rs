@@ -128,13 +128,24 @@ pub(crate) fn since<D: Completion>(log: &Log<D>, end: u64, time: u64) -> Result<
     search(log, start(log), end, |head| head.time.0 < time)
 }
 
-/// The position before which `settings` drop all entries, and the first event that they keep.
+/// What the retention of a log drops.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expired {
+    /// The position before which it drops all entries.
+    pub(crate) position: u64,
+    /// The first event that it keeps.
+    pub(crate) event: u64,
+    /// When it drops more, if the log gets no entries.
+    pub(crate) next_at: UnixMillis,
+}
+
+/// What `settings` drop of the entries before the position `end`.
 pub(crate) fn expired<D: Completion>(
     log: &Log<D>,
     end: u64,
     settings: &Settings,
     now: UnixMillis,
-) -> Result<(u64, u64), LogsError> {
+) -> Result<Expired, LogsError> {
     let first = start(log);
     let mut position = first;
     let mut event = 0;
@@ -153,5 +164,8 @@ pub(crate) fn expired<D: Completion>(
         position = position.max(by_age.min(most));
         event = event.max(next_event(log, by_age.min(most))?);
     }
-    Ok((position.min(end), event))
+    let is_aging = settings.keep_ms > 0 && position < end;
+    let oldest = if is_aging { head(log, position)? } else { None };
+    let next_ms = oldest.map_or(u64::MAX, |head| head.time.0.saturating_add(settings.keep_ms));
+    Ok(Expired { position: position.min(end), event, next_at: UnixMillis(next_ms) })
 }

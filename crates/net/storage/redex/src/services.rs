@@ -311,7 +311,7 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
                         }
                         checked = Instant::now();
                     }
-                    parts.store.deliver(context.peer, &frame);
+                    parts.store.deliver(context.peer, run, &frame);
                 }
                 Ok(())
             }
@@ -321,8 +321,8 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
 
 /// What a node tells of its disk, and its scrub.
 fn for_upkeep(service: Service, parts: &Arc<Parts>) -> Service {
-    let service = on(service, parts, "load", of_members, async |parts, _, (): ()| {
-        parts.logs().own_load().await
+    let service = on(service, parts, "load", of_members, async |parts, caller, load| {
+        parts.logs().exchange_loads(caller, load).await
     });
     let service = on(service, parts, "reserve", of_members, async |parts, caller, ms: u64| {
         parts.logs().accept_reservation(caller, ms).await

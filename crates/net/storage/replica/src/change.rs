@@ -39,6 +39,7 @@ impl Replica {
 
     fn pursue(&mut self, now: Instant, goal: Goal, store: &mut impl Store) {
         if matches!(self.standing, RoleState::Leader(_)) {
+            self.wake(now);
             self.goal = Some(goal);
             self.advance(now, store);
         }
@@ -173,6 +174,8 @@ impl Replica {
             return;
         }
         let is_forced = members.epoch.generation > self.config.members.epoch.generation;
+        self.rouse(now);
+        self.alive.retain(|id, _| members.contains(*id));
         self.config.members = members;
         if is_forced && self.decides_alone() {
             self.newest = Some(None);

@@ -15,6 +15,9 @@ use crate::replica::{Replica, RoleState, Store, VoteRequest};
 impl Replica {
     /// No leader was heard for too long.
     pub(crate) fn start_election(&mut self, now: Instant, store: &mut impl Store) {
+        if self.successor_in.take() == Some(self.term) && self.may_take_over() {
+            return self.campaign(now, true, store);
+        }
         self.leader = None;
         self.expect_leader(now);
         if self.saving.is_some() {
@@ -32,6 +35,21 @@ impl Replica {
         let votes = BTreeSet::from([self.config.own]);
         self.standing = RoleState::Candidate { is_trial: true, votes };
         self.ask_votes(self.term + 1, store.last(), true, false);
+        self.sleep_if_alone(now);
+    }
+
+    fn may_take_over(&self) -> bool {
+        !self.config.is_recovering && self.saving.is_none()
+    }
+
+    /// The leader asks this member to take over. A node that stops asks that for all its sleeping logs at once.
+    pub(crate) fn take_over(&mut self, now: Instant, store: &mut impl Store) {
+        if self.is_asleep {
+            self.successor_in = Some(self.term);
+            self.timeout_at = self.timeout_at.min(now);
+        } else if self.may_take_over() {
+            self.campaign(now, true, store);
+        }
     }
 
     fn ask_votes(&mut self, term: u64, last: Option<EntryId>, is_trial: bool, is_handover: bool) {

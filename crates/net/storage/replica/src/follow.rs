@@ -30,6 +30,7 @@ impl Replica {
             self.follow(now, term, Some(from));
         }
         self.heard_at = Some(now);
+        self.successor_in = None;
         self.expect_leader(now);
         if self.config.is_recovering {
             self.ask_terms(now);

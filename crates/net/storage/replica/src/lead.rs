@@ -15,6 +15,7 @@ use crate::limits::MAX_REPLICATION_UNDER_WAY;
 use crate::members::{Epoch, majority};
 use crate::message::Message;
 use crate::replica::{Replica, RoleState, Store, after};
+use crate::sleep::Rest;
 
 /// What the leader knows of another member.
 #[derive(Clone, Debug)]
@@ -37,7 +38,8 @@ pub(crate) struct Progress {
     was_matched: u64,
     /// Whether entries are being read for it.
     is_reading: bool,
-    heard_at: Instant,
+    pub(crate) heard_at: Instant,
+    pub(crate) rest: Rest,
     /// Whether the member lost its log: what it has does not count.
     pub(crate) is_late: bool,
     /// The newest members that it has stored.
@@ -58,9 +60,15 @@ impl Progress {
             was_matched: 0,
             is_reading: false,
             heard_at: now,
+            rest: Rest::Awake,
             is_late: false,
             epoch: Epoch::default(),
         }
+    }
+
+    /// Whether the member has the log up to `end` and the members of an epoch, and has answered a question.
+    pub(crate) fn has_all(&self, end: u64, epoch: Epoch, question: u64) -> bool {
+        self.matched == end && self.epoch >= epoch && self.answered >= question && !self.is_late
     }
 
     /// Whether a new member has what was committed before it came.
@@ -130,6 +138,7 @@ impl Replica {
         if !self.config.members.is_quorum(|id| self.is_active(now, id)) {
             return self.follow(now, self.term, None);
         }
+        self.busy_heartbeats = self.busy_heartbeats.saturating_sub(1);
         self.tell_members();
         self.advance(now, store);
         self.timeout_at = now + self.config.heartbeat;
@@ -186,6 +195,7 @@ impl Replica {
         for (id, from) in signs {
             self.send_entries(id, from, Vec::new(), store);
         }
+        self.offer_sleep(store);
     }
 
     /// Sends entries that [`Output::Read`](crate::Output::Read) asked for, which begin at `from`. There are
@@ -223,6 +233,7 @@ impl Replica {
             member.under_way += 1;
         }
         member.told = committed.max(1);
+        member.rest = Rest::Awake;
         let question = self.question;
         let last = entries.last().map(|entry| entry.id).or(previous);
         let checksum = last.map(|id| store.checksum(id.index)).unwrap_or_default();
@@ -298,7 +309,8 @@ impl Replica {
     /// Asks the members whether this one still leads, for a reader who wants to know all that was committed
     /// before. Returns the number of the question, once the leader knows what was committed before its own
     /// term.
-    pub fn ask(&mut self, store: &impl Store) -> Option<u64> {
+    pub fn ask(&mut self, now: Instant, store: &impl Store) -> Option<u64> {
+        self.wake(now);
         let last = self.committed.checked_sub(1)?;
         let is_current = store.term(last) == Some(self.term);
         let question = self.question + 1;
@@ -358,9 +370,13 @@ impl Replica {
     }
 
     /// Drops committed entries before a position here, and then on all members. Only the leader may.
-    pub fn drop_before(&mut self, position: u64, store: &mut impl Store) {
+    pub fn drop_before(&mut self, now: Instant, position: u64, store: &mut impl Store) {
         if matches!(self.standing, RoleState::Leader(_)) {
+            let before = store.purged();
             self.trim(position, store);
+            if store.purged() != before {
+                self.rouse(now);
+            }
         }
     }
 

@@ -4,7 +4,8 @@
 //! entry never disappears or moves, and readers can see it. A [`Replica`] is the state of one member. Its
 //! inputs are messages, the time and completions from its [`Store`]; it returns [`Output`]s.
 //!
-//! The leader can move the log to other nodes with [`Replica::change`].
+//! The leader can move the log to other nodes with [`Replica::change`]. The members of a quiet log sleep, and
+//! rely on the heartbeats of their nodes: see [`Replica::observe`].
 //!
 //! Invariants:
 //! - This crate reads no clock and never waits.
@@ -26,7 +27,9 @@ mod members;
 mod message;
 mod replica;
 mod revive;
+mod sleep;
 
 pub use members::{Epoch, Members, Stage};
 pub use message::Message;
 pub use replica::{Config, Output, Replica, Role, Store};
+pub use sleep::NodeHeartbeat;

@@ -8,3 +8,7 @@ pub const MAX_REPLICATION_UNDER_WAY: usize = 16;
 pub const MAX_MEMBERS: usize = 16;
 /// Maximum size in bytes of the checksum of a log.
 pub const MAX_CHECKSUM_BYTES: usize = 32;
+/// Heartbeats without a sign of the leader after which a member stands for election.
+pub const SILENT_HEARTBEATS: u32 = 3;
+/// Heartbeats after the last request of a client until a log sleeps.
+pub const QUIET_HEARTBEATS: u32 = 10;

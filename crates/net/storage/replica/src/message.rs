@@ -124,6 +124,27 @@ choice! {
             /// Whether it wants to know the same of others.
             asks: bool,
         } = 11,
+        /// The leader of a quiet log wants to stop its heartbeats.
+        Sleep {
+            /// Its term.
+            term: u64,
+            /// The end of its log, all of which is committed.
+            committed: u64,
+            /// The position up to which it dropped old entries.
+            trimmed: u64,
+        } = 12,
+        /// A member has the whole log, and expects no heartbeats.
+        Asleep {
+            /// The leader's term.
+            term: u64,
+            /// The end of the log.
+            committed: u64,
+        } = 13,
+        /// The leader has stepped down. Sleeping members would not miss its heartbeats.
+        Resigned {
+            /// The term that it has led.
+            term: u64,
+        } = 14,
     }
 }
 
@@ -189,6 +210,9 @@ mod tests {
                 Message::Report { term: 3, last: Some(id), is_late: true, asks: false },
                 b"\x0b\x03\x01\x02\xac\x02\x01\x00",
             ),
+            (Message::Sleep { term: 3, committed: 9, trimmed: 5 }, b"\x0c\x03\x09\x05"),
+            (Message::Asleep { term: 3, committed: 9 }, b"\x0d\x03\x09"),
+            (Message::Resigned { term: 3 }, b"\x0e\x03"),
         ] {
             assert_eq!(message.to_bytes(), bytes);
             assert_eq!(Message::from_bytes(Bytes::from_static(bytes)), Ok(message));

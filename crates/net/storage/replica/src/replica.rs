@@ -14,12 +14,10 @@ use net_wire::{EntryId, LogEntry, StoredVote};
 
 use crate::change::Goal;
 use crate::lead::Progress;
+use crate::limits::SILENT_HEARTBEATS;
 use crate::members::{Epoch, Members, majority};
 use crate::message::Message;
 use crate::revive::Report;
-
-/// Heartbeats without a sign of the leader after which a member stands for election.
-const SILENT_HEARTBEATS: u32 = 3;
 
 /// The log of a member. Writes are seen at once; [`Replica::stored`] and [`Replica::vote_stored`] say when they
 /// are safe.
@@ -152,6 +150,15 @@ pub struct Replica {
     pub(crate) newest: Option<Option<EntryId>>,
     /// What others have said of their logs since no leader was heard.
     pub(crate) reports: BTreeMap<NodeId, Report>,
+    pub(crate) is_asleep: bool,
+    /// Heartbeats that a leader sends before it offers sleep.
+    pub(crate) busy_heartbeats: u32,
+    /// The other members whose nodes are alive, with their incarnations.
+    pub(crate) alive: BTreeMap<NodeId, u64>,
+    /// Whether another member has missed the leader since this one fell asleep.
+    pub(crate) is_leader_doubted: bool,
+    /// The term whose leader has asked this member to take over at its next timeout.
+    pub(crate) successor_in: Option<u64>,
     elections: u64,
     outputs: VecDeque<Output>,
 }
@@ -194,6 +201,11 @@ impl Replica {
             goal: None,
             newest: None,
             reports: BTreeMap::new(),
+            is_asleep: false,
+            busy_heartbeats: 0,
+            alive: BTreeMap::new(),
+            is_leader_doubted: false,
+            successor_in: None,
             elections: 0,
             outputs: VecDeque::new(),
             config,
@@ -248,13 +260,14 @@ impl Replica {
         self.has_diverged
     }
 
-    /// When to call [`Replica::tick`].
-    pub fn next_timeout(&self) -> Instant {
-        self.timeout_at
+    /// When to call [`Replica::tick`]. While this member sleeps, the call may come much later.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        Some(self.timeout_at).filter(|at| *at != Instant::FAR_FUTURE)
     }
 
     /// Stands for election at once, for the member that a new log begins with.
     pub fn campaign_now(&mut self, now: Instant) {
+        self.wake(now);
         self.timeout_at = now;
     }
 
@@ -299,16 +312,22 @@ impl Replica {
         }
     }
 
-    /// Waits for a sign of the leader, not as long as others do.
-    pub(crate) fn expect_leader(&mut self, now: Instant) {
+    /// A delay of up to two heartbeats, so that two members rarely begin an election at once.
+    pub(crate) fn jitter(&mut self) -> Duration {
         self.elections += 1;
         let jitter = mix(self.config.seed ^ mix(self.config.own.0 ^ self.elections)) >> 32;
-        let spread = (self.config.heartbeat * 2).mul_f64(jitter as f64 / f64::from(u32::MAX));
-        self.timeout_at = now + self.silence() + spread;
+        (self.config.heartbeat * 2).mul_f64(jitter as f64 / f64::from(u32::MAX))
+    }
+
+    /// Waits for a sign of the leader, not as long as others do.
+    pub(crate) fn expect_leader(&mut self, now: Instant) {
+        self.is_asleep = false;
+        self.timeout_at = now + self.silence() + self.jitter();
     }
 
     /// Follows the leader of a term, if there is one.
     pub(crate) fn follow(&mut self, now: Instant, term: u64, leader: Option<NodeId>) {
+        self.announce_resignation();
         if term > self.term || self.leader != leader {
             (self.verified, self.question, self.catch_up_to) = (0, 0, None);
         }
@@ -327,6 +346,7 @@ impl Replica {
         if now < self.timeout_at {
             return;
         }
+        self.rouse(now);
         match self.standing {
             RoleState::Leader(_) => self.send_heartbeats(now, store),
             RoleState::Follower | RoleState::Candidate { .. } => self.start_election(now, store),
@@ -337,6 +357,9 @@ impl Replica {
     /// has not heard of.
     pub fn handle(&mut self, now: Instant, from: NodeId, message: Message, store: &mut impl Store) {
         let is_member = self.config.members.contains(from);
+        if self.is_asleep {
+            self.disturb(now, from, &message);
+        }
         match message {
             _ if from == self.config.own => {}
             Message::AskVote { term, last, is_trial, is_handover } => {
@@ -363,10 +386,15 @@ impl Replica {
                 self.voted(now, from, (term, known), is_trial, is_granted, store);
             }
             Message::Append { term, previous, entries, committed, trimmed, question, checksum } => {
+                // A heartbeat may arrive after the offer that followed it, when the leader sleeps too.
+                let stays_asleep = entries.is_empty() && self.sleeps_under(from, term);
                 if self.hears_leader(now, from, term, store) {
                     self.question = self.question.max(question);
                     self.appended(from, previous, entries, (committed, &checksum), store);
                     self.trim(trimmed, store);
+                }
+                if stays_asleep {
+                    self.sleep_until(Instant::FAR_FUTURE);
                 }
             }
             Message::Skip { term, to, checksum } => {
@@ -381,9 +409,19 @@ impl Replica {
                 self.mismatched(now, from, term, refused, next);
             }
             Message::TakeOver { term } => {
-                let is_able = !self.config.is_recovering && self.saving.is_none();
-                if is_able && term == self.term && self.leader == Some(from) {
-                    self.campaign(now, true, store);
+                if term == self.term && self.leader == Some(from) {
+                    self.take_over(now, store);
+                }
+            }
+            Message::Sleep { term, committed, trimmed } => {
+                if self.hears_leader(now, from, term, store) {
+                    self.accept_sleep(from, committed, trimmed, store);
+                }
+            }
+            Message::Asleep { term, committed } => self.heard_asleep(from, term, committed),
+            Message::Resigned { term } => {
+                if self.sleeps_under(from, term) {
+                    self.lose_leader(now);
                 }
             }
         }
@@ -403,7 +441,13 @@ impl Replica {
     }
 
     /// Adds an entry to the log; `None` if another member leads.
-    pub fn propose(&mut self, payload: Bytes, store: &mut impl Store) -> Option<EntryId> {
+    pub fn propose(
+        &mut self,
+        now: Instant,
+        payload: Bytes,
+        store: &mut impl Store,
+    ) -> Option<EntryId> {
+        self.wake(now);
         if !matches!(self.standing, RoleState::Leader(_)) || self.has_ended() {
             return None;
         }

@@ -87,7 +87,7 @@ fn a_backup_with_more_rows_than_one_transaction_deletes_is_restored() {
     let node = start(&folder, "1", &[]);
     let cli = Cli::of(&node);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        // Rows of another list stand for logs, which would take 4 MiB each.
+        // Rows of another list stand for logs, which would take long to create.
         let client = client(node.folder());
         for batch in 0..3 {
             let key = |number| format!("_sys:log/0/{batch}-{number}").parse().unwrap();

@@ -132,6 +132,7 @@ pub(crate) fn config(n: u64, disk: Arc<dyn Disk>) -> ClusterConfig {
             max_segment_bytes: 64 << 10,
             cache_bytes: 64 << 10,
             read_bytes: 16 << 10,
+            ..LogOptions::default()
         },
         checkpoint: CheckpointPolicy { kept_entries: 20, ..CheckpointPolicy::default() },
         state_cache_bytes: 1 << 20,

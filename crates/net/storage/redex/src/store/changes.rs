@@ -9,7 +9,7 @@ use net_disk::Growth;
 use net_types::lock;
 
 use super::files::{Files, QuarantineReason};
-use super::{LocalLog, LogId, Store, files, id_bytes, quota};
+use super::{LocalLog, LogId, Store, files, id_bytes, quota, unreadable_id};
 use crate::limits::MAX_LOGS;
 use crate::protocol::HostReplica;
 use crate::{LogsError, Manifest, admin};
@@ -106,7 +106,7 @@ impl Store {
             });
         }
         let name = manifest.name.clone();
-        let unreadable = self.named(&name).filter(|held| held.manifest().id.is_empty() && is_late);
+        let unreadable = self.get(&unreadable_id(&name)).filter(|_| is_late);
         if unreadable.is_some() && manifest.members().all(|member| member == self.own) {
             // No other replica has its events: people may repair it.
             return Ok(None);

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use data_encoding::BASE64;
@@ -18,10 +18,11 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
 use super::dedup::Recent;
+use super::driver::Driver;
 use super::files;
 use super::quota::ReplicaQuota;
 use crate::batch::{self, AppendId, Head};
-use crate::seek::{head_before, head_of, locate_event, start};
+use crate::seek::{Expired, head_before, head_of, locate_event, start};
 use crate::{LogsError, Manifest};
 
 /// Entries, and bytes of them, that are looked at for repeated appends when a log is opened.
@@ -43,7 +44,7 @@ pub(crate) enum ReplicaInput {
     /// Entries for another replica were read.
     Read(net_node::NodeId, u64, Vec<LogEntry>),
     /// Entries before a position are to be dropped.
-    Expired(u64, u64),
+    Expired(Expired),
     /// The members are stored.
     Members(Members),
 }
@@ -52,6 +53,8 @@ pub(crate) enum ReplicaInput {
 pub(crate) enum Done {
     /// Tells a replica.
     News(UnboundedSender<ReplicaInput>, ReplicaInput),
+    /// Tells a replica on the writer's thread that entries are stored.
+    Direct(Weak<Driver>, UnboundedSender<ReplicaInput>, EntryId),
     /// Tells who waits until nothing is written any more.
     Idle(oneshot::Sender<()>),
 }
@@ -61,7 +64,12 @@ impl Completion for Done {
         // Who is told may have ended.
         match (self, result) {
             (Self::News(news, what), Ok(())) => drop(news.send(what)),
-            (Self::News(news, _), Err(error)) => {
+            (Self::Direct(driver, _, id), Ok(())) => {
+                if let Some(driver) = driver.upgrade() {
+                    driver.stored(id);
+                }
+            }
+            (Self::News(news, _) | Self::Direct(_, news, _), Err(error)) => {
                 drop(news.send(ReplicaInput::Failed(error.to_string())));
             }
             (Self::Idle(done), _) => drop(done.send(())),
@@ -80,6 +88,8 @@ pub(crate) struct Disk {
     pub(crate) recent: Recent,
     pub(crate) quota: ReplicaQuota,
     pub(crate) failure: Option<String>,
+    /// Set while a caller appends on its own thread.
+    pub(super) direct: Option<Weak<Driver>>,
     /// Whether something was written that no sync was asked for.
     is_unsynced: bool,
     manifest: Arc<Manifest>,
@@ -106,6 +116,7 @@ impl Disk {
             recent: Recent::default(),
             quota,
             failure: None,
+            direct: None,
             is_unsynced: false,
             manifest,
             written: Arc::default(),
@@ -230,7 +241,10 @@ impl net_replica::Store for Disk {
     fn append(&mut self, entries: Vec<LogEntry>) {
         let Some(last) = entries.last().map(|entry| entry.id) else { return };
         let noted = entries.iter().try_for_each(|entry| self.note(entry));
-        let done = Done::News(self.news.clone(), ReplicaInput::Stored(last));
+        let done = match self.direct.take() {
+            Some(driver) => Done::Direct(driver, self.news.clone(), last),
+            None => Done::News(self.news.clone(), ReplicaInput::Stored(last)),
+        };
         self.is_unsynced = self.until == Until::Written;
         let result = noted.and_then(|()| Ok(self.log.append_until(entries, self.until, done)?));
         self.quota.count_growth(&self.log);

@@ -1,10 +1,10 @@
 //! [`ReplicaHandle`]: opens a replica, sends requests to its task, reads its events, and stops it.
 //!
-//! Invariant: only the replica's task writes to the log.
+//! Invariant: only the replica's [`Task`] writes to the log.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use net_log::{Known, Log, LogError, LogOptions, Until, WriterDrive, WriterPool};
 use net_node::NodeId;
 use net_replica::{Config, Message, Replica, Role};
 use net_types::{Instant, lock};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant as Clock;
 
 use super::disk::{Disk, Done};
+use super::driver::Driver;
 use super::peers::Peers;
 use super::quota::ReplicaQuota;
 use super::reader::{Reader, run_blocking};
@@ -26,8 +27,8 @@ use super::task::{Input, MayLead, RETENTION_INTERVAL, Task, view_of};
 use super::{files, id_bytes};
 use crate::export::Entry;
 use crate::limits::{
-    LOG_CACHE_BYTES, LOG_HEARTBEAT, LOG_SEGMENT_BYTES, MAX_LOG_BATCH_EVENTS, MAX_LOG_EVENT_BYTES,
-    MAX_LOG_SEGMENT_BYTES, MAX_WAITING_APPENDS,
+    FIRST_LOG_SEGMENT_BYTES, LOG_CACHE_BYTES, LOG_HEARTBEAT, LOG_SEGMENT_BYTES,
+    MAX_LOG_BATCH_EVENTS, MAX_LOG_EVENT_BYTES, MAX_LOG_SEGMENT_BYTES, MAX_WAITING_APPENDS,
 };
 use crate::names::Names;
 use crate::protocol::{Append, LogSummary, Position, QUOTA_FULL, ReplicaReport};
@@ -57,6 +58,12 @@ pub(crate) struct Shared {
     pub(crate) leading: watch::Sender<u64>,
     /// Logs that need their other replicas.
     pub(crate) broken: mpsc::UnboundedSender<Broken>,
+    /// Permits for sleeping replicas to act on their timeouts.
+    pub(crate) wakeups: Arc<Semaphore>,
+    /// Syncs of the records of all logs.
+    pub(crate) syncs: Arc<AtomicU64>,
+    /// When the store was opened.
+    pub(crate) started: Clock,
 }
 
 /// What others see of a replica.
@@ -69,6 +76,9 @@ pub(crate) struct View {
     pub(super) quota_fault: Option<String>,
     pub(super) role: Role,
     pub(super) is_late: bool,
+    pub(super) is_asleep: bool,
+    /// See [`Shared::is_full`].
+    pub(super) is_full: bool,
     /// See [`Replica::is_stranded`].
     pub(super) is_stranded: bool,
     pub(super) leader: Option<NodeId>,
@@ -118,7 +128,7 @@ pub(crate) struct ReplicaHandle {
     pub(super) log: Log<Done>,
     inputs: mpsc::Sender<Input>,
     pub(super) view: watch::Receiver<View>,
-    is_full: Arc<AtomicBool>,
+    driver: Arc<Driver>,
     names: Arc<Mutex<Names>>,
     entry_check: Option<EntryCheck>,
 }
@@ -144,6 +154,7 @@ impl ReplicaHandle {
             let disk = Arc::new(FsDisk::open(folder)?);
             let options = LogOptions {
                 segment_bytes: LOG_SEGMENT_BYTES,
+                first_segment_bytes: FIRST_LOG_SEGMENT_BYTES,
                 max_segment_bytes: MAX_LOG_SEGMENT_BYTES,
                 cache_bytes: LOG_CACHE_BYTES,
                 ..LogOptions::default()
@@ -177,15 +188,18 @@ impl ReplicaHandle {
         };
         // The log itself learns of a commit only with its next record.
         let committed = log.committed().map_or(0, |id| id.index + 1).max(known_next);
-        let Shared { is_full, names, entry_check, .. } = shared.clone();
+        let Shared { names, entry_check, .. } = shared.clone();
         let started = Clock::now();
         let now = Instant::ZERO;
         let mut replica = Replica::new(now, config, log.vote(), committed, &disk);
-        if is_new && is_first {
+        if !is_new {
+            replica.start_asleep();
+        } else if is_first {
             replica.campaign_now(now);
         }
         let (inputs, inbox) = mpsc::channel(MAX_WAITING_APPENDS);
-        let (tell, view) = watch::channel(view_of(now, &replica, &disk, &manifest));
+        let is_full = shared.is_full.load(Ordering::Relaxed);
+        let (tell, view) = watch::channel(view_of(now, &replica, &disk, &manifest, is_full));
         // The node may have stopped after it heard of a recovery, and before it set this copy aside.
         let was_recovered = replica.is_replaced() && replica.members().epoch.generation > 0;
         let task = Task {
@@ -194,9 +208,7 @@ impl ReplicaHandle {
             replica,
             disk,
             shared,
-            inbox,
             news,
-            heard,
             view: tell,
             waiting: VecDeque::new(),
             asking: VecDeque::new(),
@@ -204,6 +216,9 @@ impl ReplicaHandle {
             started,
             next_sweep: started + RETENTION_INTERVAL,
             next_sync: None,
+            retention: None,
+            permit: None,
+            syncs: 0,
             is_late,
             is_chosen: false,
             known_next,
@@ -212,8 +227,8 @@ impl ReplicaHandle {
             was_recovered,
             is_over: false,
         };
-        net_task::spawn(task.run());
-        Ok(Self { dir, own, log, inputs, view, is_full, names, entry_check })
+        let driver = Driver::start(task, inbox, heard);
+        Ok(Self { dir, own, log, inputs, view, driver, names, entry_check })
     }
 
     pub(crate) fn manifest(&self) -> Arc<Manifest> {
@@ -232,6 +247,10 @@ impl ReplicaHandle {
     /// Whether this replica must catch up before it votes.
     pub(crate) fn is_late(&self) -> bool {
         self.view.borrow().is_late
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.view.borrow().is_asleep
     }
 
     /// Whether this replica has heard no leader for longer than an election takes.
@@ -263,8 +282,8 @@ impl ReplicaHandle {
             && !view.manifest.has_ended()
     }
 
-    /// The bytes of the events, and of the segment that each replica reserves. All replicas agree on it, while
-    /// their files differ.
+    /// The bytes of the events, and of one usual segment, so that small logs spread over the nodes too. All
+    /// replicas agree on it, while their files differ.
     pub(crate) fn weight(&self) -> u64 {
         self.log.kept_bytes() + LOG_SEGMENT_BYTES
     }
@@ -288,6 +307,11 @@ impl ReplicaHandle {
     /// Has another replica lead the log, if this one does and `may_lead` allows it.
     pub(crate) fn hand_over(&self, may_lead: MayLead) {
         let _ = self.inputs.try_send(Input::HandOver(may_lead));
+    }
+
+    /// Has a sleeping replica check that it has a leader.
+    pub(crate) fn wake(&self) {
+        let _ = self.inputs.try_send(Input::Wake);
     }
 
     /// Ends the log, if this replica leads: no replica takes events from then on.
@@ -326,8 +350,7 @@ impl ReplicaHandle {
         }
         admin::check_events(&self.manifest().name, events, self.entry_check.as_ref())?;
         let (reply, answer) = oneshot::channel();
-        let sent = self.inputs.send(Input::Append(append, reply)).await;
-        sent.map_err(|_| LogsError::Stopping)?;
+        self.driver.append(&self.inputs, append, reply).await?;
         let appended = answer.await.unwrap_or(Err(LogsError::Stopping))?;
         if let Some(first) = begins_at {
             // The leader's own first entry would be newer than all events, and hide that some were dropped.
@@ -385,9 +408,7 @@ impl ReplicaHandle {
             // It cannot tell yet where the newest events are, or those of a time.
             return Err(LogsError::Unreachable("this replica is still getting the log".to_owned()));
         }
-        let is_shared = self.manifest().members.len() > 1;
-        let is_full = is_shared.then(|| self.is_full.clone());
-        Reader::new(self.log.clone(), self.view.clone(), from, until, is_full).await
+        Reader::new(self.log.clone(), self.view.clone(), from, until).await
     }
 
     /// What is wrong with the log.

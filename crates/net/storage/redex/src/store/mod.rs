@@ -8,9 +8,11 @@ mod changes;
 mod dedup;
 mod disk;
 mod diverged;
+mod driver;
 mod files;
 mod greet;
 mod handle;
+mod heartbeats;
 mod leading;
 mod local_log;
 mod peers;
@@ -38,9 +40,9 @@ use net_node::{MeshNode, NodeId};
 use net_replica::Message;
 use net_types::lock;
 use net_wire::schema::Wire;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
-use crate::limits::MAX_LOGS;
+use crate::limits::{MAX_BACKGROUND_WAKEUPS, MAX_LOGS};
 use crate::names::Names;
 use crate::{LogsError, Manifest, Settings, StorageOptions};
 use files::Files;
@@ -101,6 +103,12 @@ pub(crate) fn id_bytes(text: &str) -> Option<LogId> {
     data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
+/// The key in the table for a log whose manifest cannot be read.
+fn unreadable_id(name: &str) -> LogId {
+    let hash = blake3::hash(name.as_bytes());
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
 impl Store {
     /// This node.
     pub(crate) fn own(&self) -> NodeId {
@@ -140,6 +148,9 @@ impl Store {
             entry_check: options.entry_check.clone(),
             leading: watch::Sender::new(0),
             broken,
+            wakeups: Arc::new(Semaphore::new(MAX_BACKGROUND_WAKEUPS)),
+            syncs: Arc::default(),
+            started: tokio::time::Instant::now(),
         };
         let store = Arc::new(Self {
             own: node.node_id(),
@@ -156,6 +167,7 @@ impl Store {
         store.open_all().await.map_err(|error| fail(&error))?;
         store.shared.peers.begin(Arc::downgrade(&store));
         net_task::spawn(greet::keep_greeting(node.clone(), Arc::downgrade(&store)));
+        net_task::spawn(heartbeats::run(Arc::downgrade(&store)));
         net_task::spawn(maintain(Arc::downgrade(&store), broken_logs));
         Ok(store)
     }
@@ -189,8 +201,7 @@ impl Store {
             dir.join("log.json").display()
         );
         tracing::error!(target: "net::logs", log = %name, %fault, "cannot read a log; its files stay as they are");
-        let mut id = LogId::default();
-        id.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..ID_BYTES]);
+        let id = unreadable_id(&name);
         let members = vec![self.own.0];
         let settings = Settings::replicas(1);
         let manifest = Arc::new(Manifest { name, members, settings, ..Manifest::default() });
@@ -219,7 +230,9 @@ impl Store {
             }
             LocalLog::Running(_) | LocalLog::Damaged(..) | LocalLog::Moved(..) => None,
         };
-        (changes, self.all().iter().filter_map(led).collect())
+        let mut names: Vec<String> = self.unsorted().iter().filter_map(led).collect();
+        names.sort_unstable();
+        (changes, names)
     }
 
     /// Bytes that logs can take before the disk is almost full.
@@ -233,6 +246,7 @@ impl Store {
         // A disk that does not say is taken to have free space; writes will tell.
         let is_full = self.folder.usage().is_ok_and(|usage| usage.check_disk_space(0).is_err());
         if is_full != self.shared.is_full.swap(is_full, Ordering::Relaxed) {
+            self.shared.peers.heartbeats.wake_replicas();
             let folder = self.folder.path().display();
             if is_full {
                 tracing::error!(target: "net::logs", %folder, "the disk is almost full; logs take no events");
@@ -309,7 +323,7 @@ impl Store {
 
     /// The oldest log of a name that this node holds.
     pub(crate) fn named(&self, name: &str) -> Option<Arc<LocalLog>> {
-        let mut held = self.all();
+        let mut held = self.unsorted();
         held.retain(|held| held.manifest().name == name);
         held.into_iter().min_by_key(|held| {
             let manifest = held.manifest();
@@ -320,8 +334,7 @@ impl Store {
     /// A log by its id, if there is one, or else by its name. One whose manifest cannot be read may be it.
     pub(crate) fn look_up(&self, name: &str, id: &str) -> Option<Arc<LocalLog>> {
         let Some(known) = id_bytes(id) else { return self.named(name) };
-        let unreadable = || self.named(name).filter(|held| held.manifest().id.is_empty());
-        self.get(&known).or_else(unreadable)
+        self.get(&known).or_else(|| self.get(&unreadable_id(name)))
     }
 
     /// A log that can be used.
@@ -332,11 +345,20 @@ impl Store {
         Ok(held)
     }
 
-    /// All logs that this node keeps, by name.
+    /// All logs that this node keeps.
+    pub(crate) fn unsorted(&self) -> Vec<Arc<LocalLog>> {
+        let table = lock(&self.table);
+        table
+            .logs
+            .values()
+            .filter(|held| !matches!(***held, LocalLog::Moved(..)))
+            .cloned()
+            .collect()
+    }
+
+    /// The same by name.
     pub(crate) fn all(&self) -> Vec<Arc<LocalLog>> {
-        let held: Vec<_> = lock(&self.table).logs.values().cloned().collect();
-        let mut held: Vec<_> =
-            held.into_iter().filter(|held| !matches!(**held, LocalLog::Moved(..))).collect();
+        let mut held = self.unsorted();
         held.sort_by_cached_key(|held| {
             let manifest = held.manifest();
             (manifest.name.clone(), manifest.id.clone())
@@ -372,9 +394,16 @@ impl Store {
     /// Counts for Prometheus.
     pub(crate) fn measure(&self, out: &mut Families) {
         let mut roles = BTreeMap::<String, f64>::new();
-        for held in self.all() {
+        let mut asleep = 0.0;
+        for held in self.unsorted() {
             *roles.entry(held.role()).or_default() += 1.0;
+            asleep += f64::from(held.running().is_ok_and(ReplicaHandle::is_asleep));
         }
+        out.gauge("net_logs_asleep", "Logs that sleep on this node.", asleep);
+        let syncs = self.shared.syncs.load(Ordering::Relaxed);
+        out.counter("net_log_syncs_total", "Syncs of the records of logs.", syncs);
+        let help = "Messages to other replicas, without the heartbeats of this node.";
+        out.counter("net_log_messages_sent_total", help, self.shared.peers.sent());
         out.gauges("net_logs", "Logs that this node stores, by its part in them.", "role", roles);
         let help = "Messages to other replicas that were dropped because too many waited; they are sent again.";
         out.counter("net_log_messages_dropped_total", help, self.shared.peers.dropped());
@@ -382,8 +411,9 @@ impl Store {
     }
 
     /// A frame of another replica: the log's id and a message, or a single byte that says what became of the
-    /// log there.
-    pub(crate) fn deliver(self: &Arc<Self>, from: NodeId, frame: &Bytes) {
+    /// log there. A frame without an id is a heartbeat of that `run` of the node.
+    pub(crate) fn deliver(self: &Arc<Self>, from: NodeId, run: u64, frame: &Bytes) {
+        self.shared.peers.heartbeats.note(from, run, tokio::time::Instant::now());
         let Some((id, _)) = frame.split_first_chunk::<ID_BYTES>() else { return };
         let (held, is_removed) = {
             let table = lock(&self.table);

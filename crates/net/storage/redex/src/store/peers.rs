@@ -4,7 +4,7 @@
 //! - Frames arrive in order or not at all.
 //! - Frames for a slow peer are dropped, and the replicas resend them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -20,6 +20,7 @@ use tokio::task::AbortHandle;
 
 use super::Store;
 use super::greet::greet;
+use super::heartbeats::Heartbeats;
 use super::runs::Runs;
 use crate::limits::{MAX_WAITING_REPLICATION, MAX_WAITING_REPLICATION_BYTES};
 use crate::logs::ask;
@@ -32,6 +33,8 @@ use crate::{LogsError, Manifest};
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time after which a stream without frames is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The frame that stands for the heartbeats of all sleeping logs.
+const HEARTBEAT: &[u8] = &[0];
 
 /// The store, once it has opened all its logs. No frame leaves before, since a greeting may concern them all.
 type LateStore = Arc<OnceLock<Weak<Store>>>;
@@ -88,10 +91,13 @@ impl FrameReceiver {
 pub(crate) struct Peers {
     node: MeshNode,
     pub(super) starts: Arc<Runs>,
+    pub(super) heartbeats: Heartbeats,
     store: LateStore,
     lines: Mutex<BTreeMap<NodeId, FrameSender>>,
-    /// Nodes that this one keeps a session with.
+    /// Nodes that this one keeps a session with, and sends heartbeats to.
     kept: Mutex<BTreeMap<NodeId, AbortHandle>>,
+    /// Frames of logs.
+    sent: AtomicU64,
     /// Frames that did not fit.
     dropped: AtomicU64,
 }
@@ -107,9 +113,11 @@ impl Peers {
         Self {
             node,
             starts: Arc::new(starts),
+            heartbeats: Heartbeats::default(),
             store: Arc::default(),
             lines: Mutex::default(),
             kept: Mutex::default(),
+            sent: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
         }
     }
@@ -146,8 +154,30 @@ impl Peers {
         }
     }
 
-    /// Sends a frame to a node, unless too many wait for it.
+    /// Stops keeping the nodes that are no `members`, and that the last call has returned. Returns the other
+    /// nodes that are no members: they may belong to a log that is just being opened.
+    pub(super) fn release(
+        &self,
+        members: &BTreeSet<NodeId>,
+        unused: &BTreeSet<NodeId>,
+    ) -> BTreeSet<NodeId> {
+        let mut kept = lock(&self.kept);
+        unused.difference(members).filter_map(|node| kept.remove(node)).for_each(|it| it.abort());
+        kept.keys().filter(|node| !members.contains(node)).copied().collect()
+    }
+
+    pub(super) fn send_heartbeats(&self) {
+        let kept: Vec<NodeId> = lock(&self.kept).keys().copied().collect();
+        kept.into_iter().for_each(|node| self.queue(node, Bytes::from_static(HEARTBEAT)));
+    }
+
+    /// Sends a frame of a log to a node, unless too many wait for it.
     pub(crate) fn send(&self, to: NodeId, frame: Bytes) {
+        self.sent.fetch_add(1, Ordering::Relaxed);
+        self.queue(to, frame);
+    }
+
+    fn queue(&self, to: NodeId, frame: Bytes) {
         let mut lines = lock(&self.lines);
         let sent = lines.get(&to).and_then(|line| line.send(frame.clone()));
         let is_sent = sent.or_else(|| {
@@ -159,6 +189,10 @@ impl Peers {
         if is_sent != Some(true) {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn sent(&self) -> u64 {
+        self.sent.load(Ordering::Relaxed)
     }
 
     /// Frames that were dropped because too many waited for their node.

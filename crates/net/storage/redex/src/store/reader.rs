@@ -1,13 +1,11 @@
 //! Reads the committed events of a local replica, and waits for new events.
+//!
+//! Invariant: a waiting reader has no timer, and does not wake its log.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use net_log::{Log, LogEntry};
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use super::disk::Done;
 use super::handle::View;
@@ -18,12 +16,9 @@ use crate::seek::{first_event, floor, head_of, locate, newest, next_event, since
 /// Bytes of events in one page, beyond its first entry.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Time between two checks whether the disk has free space, while a reader waits.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
 /// Sends readers to other replicas while this one takes no events.
-fn check_free_space(is_full: Option<&AtomicBool>) -> Result<(), LogsError> {
-    if is_full.is_some_and(|is_full| is_full.load(Ordering::Relaxed)) {
+fn check_free_space(view: &View) -> Result<(), LogsError> {
+    if view.is_full && view.manifest.members.len() > 1 {
         Err(LogsError::Storage("the disk of this replica is full".to_owned()))
     } else {
         Ok(())
@@ -39,8 +34,6 @@ pub(crate) struct Reader {
     /// Sequence number of the next event.
     next: u64,
     until: u64,
-    /// Whether the disk is full, for a log that other nodes have too: this replica then stays behind.
-    is_full: Option<Arc<AtomicBool>>,
 }
 
 /// Reads without holding up others, if the events are not in memory.
@@ -70,9 +63,8 @@ impl Reader {
         view: watch::Receiver<View>,
         from: Position,
         until: Option<u64>,
-        is_full: Option<Arc<AtomicBool>>,
     ) -> Result<Self, LogsError> {
-        check_free_space(is_full.as_deref())?;
+        check_free_space(&view.borrow())?;
         let committed = view.borrow().committed;
         let searched = log.clone();
         let find = move |searched: &Log<Done>| {
@@ -94,7 +86,7 @@ impl Reader {
         let ((at, next), floor) =
             run_blocking(move || Ok((find(&searched)?, floor(&searched)?))).await?;
         let next = next.max(floor);
-        Ok(Self { log, view, at, next, until: until.unwrap_or(u64::MAX), is_full })
+        Ok(Self { log, view, at, next, until: until.unwrap_or(u64::MAX) })
     }
 
     /// The next events, once there are any, or `None` at the end of what is to be read. Fails when this node
@@ -114,11 +106,9 @@ impl Reader {
                 view.committed
             };
             if self.at >= committed {
-                check_free_space(self.is_full.as_deref())?;
-                match timeout(SPACE_CHECK_INTERVAL, self.view.changed()).await {
-                    Ok(Err(_)) => return Err(LogsError::Stopping),
-                    Ok(Ok(())) | Err(_) => continue,
-                }
+                check_free_space(&self.view.borrow())?;
+                self.view.changed().await.map_err(|_| LogsError::Stopping)?;
+                continue;
             }
             let entries = read(&self.log, self.at..committed, PAGE_BYTES).await?;
             let Some(last) = entries.last() else {

@@ -1,7 +1,7 @@
 //! The task of one replica. It owns the Raft state machine and the log.
 //!
-//! Each iteration handles all queued inputs. So concurrent appends cost one sync, and one message to each other
-//! replica.
+//! Each turn handles all queued inputs. So concurrent appends cost one sync, and one message to each other
+//! replica. The module `driver` starts the turns.
 //!
 //! Invariants:
 //! - An append is answered once enough replicas have stored it, or with a retryable error.
@@ -19,24 +19,25 @@ use net_node::NodeId;
 use net_node::{earliest_wall_clock, wall_clock};
 use net_replica::limits::MAX_REPLICATED_ENTRIES;
 use net_replica::{Message, Output, Replica, Role, Store as _};
-use net_types::{Instant, lock};
+use net_types::{Instant, UnixMillis, lock};
 use net_wire::schema::Wire;
 use rand_core::{OsRng, RngCore};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::Instant as Clock;
 
 use super::disk::{Disk, ReplicaInput};
+use super::driver::Wait;
 use super::files::{self, QuarantineReason};
 use super::handle::{Shared, View, stranded};
 use super::repair::Broken;
 use crate::batch::Head;
 use crate::limits::MAX_REPLICATED_BYTES;
 use crate::protocol::Append;
-use crate::seek::{expired, first_event, next_event};
+use crate::seek::{Expired, expired, first_event, next_event};
 use crate::{Appended, LogsError, Manifest, Settings};
 
-/// Maximum number of things that one turn handles.
-const MAX_INPUTS_PER_BATCH: usize = 256;
+/// Time after which a replica that does not fall asleep again lets the next one wake.
+const WAKEUP_TIME: Duration = Duration::from_secs(1);
 /// Time between two checks of what the settings drop.
 pub(super) const RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Milliseconds by which clocks of replicas may differ for the memory of appends.
@@ -59,6 +60,8 @@ pub(super) enum Input {
     End(oneshot::Sender<Result<(), LogsError>>),
     /// One of these members is to lead the log.
     HandOver(MayLead),
+    /// The replica is to check that it has a leader.
+    Wake,
     /// The other members are lost.
     Alone,
     /// The data folder is an old copy. The answer comes once that is noted on the disk.
@@ -71,11 +74,14 @@ pub(super) fn view_of(
     replica: &Replica,
     disk: &Disk,
     manifest: &Arc<Manifest>,
+    is_full: bool,
 ) -> View {
     View {
         committed: replica.committed(),
         role: replica.role(),
         is_late: replica.is_recovering(),
+        is_asleep: replica.is_asleep(),
+        is_full,
         is_stranded: replica.is_stranded(),
         leader: replica.leader(),
         since: Clock::now(),
@@ -97,6 +103,14 @@ pub(super) struct PendingAppend {
 /// A reader that wants to know where the log ends: the question to the members, the answer, and who waits.
 pub(super) type PendingRead = (u64, Appended, Reply);
 
+/// The last look for expired events.
+pub(super) struct RetentionCheck {
+    committed: u64,
+    settings: Settings,
+    /// Until then, another look at the same entries with the same settings finds nothing.
+    holds_until: UnixMillis,
+}
+
 /// The task that owns one replica and its replication.
 pub(super) struct Task {
     pub(super) id: [u8; 16],
@@ -104,9 +118,7 @@ pub(super) struct Task {
     pub(super) replica: Replica,
     pub(super) disk: Disk,
     pub(super) shared: Shared,
-    pub(super) inbox: mpsc::Receiver<Input>,
     pub(super) news: mpsc::UnboundedSender<ReplicaInput>,
-    pub(super) heard: mpsc::UnboundedReceiver<ReplicaInput>,
     pub(super) view: watch::Sender<View>,
     pub(super) waiting: VecDeque<PendingAppend>,
     pub(super) asking: VecDeque<PendingRead>,
@@ -116,6 +128,11 @@ pub(super) struct Task {
     pub(super) next_sweep: Clock,
     /// When what was written is synced, if it was not at once.
     pub(super) next_sync: Option<Clock>,
+    pub(super) retention: Option<RetentionCheck>,
+    /// The permit with which the replica has woken, and when it returns that permit at the latest.
+    pub(super) permit: Option<(Clock, OwnedSemaphorePermit)>,
+    /// The syncs of the log that are in [`Shared::syncs`].
+    pub(super) syncs: u64,
     pub(super) is_late: bool,
     /// Whether the log has continued from this copy alone, in this process.
     pub(super) is_chosen: bool,
@@ -136,45 +153,73 @@ impl Task {
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    pub(super) async fn run(mut self) {
-        self.settle();
-        while !self.is_over {
-            let timeout = self.started + self.replica.next_timeout().since(Instant::ZERO);
-            let next = timeout.min(self.next_sweep).min(self.next_sync.unwrap_or(timeout));
-            tokio::select! {
-                biased;
-                Some(news) = self.heard.recv() => self.hear(news),
-                input = self.inbox.recv() => match input {
-                    Some(input) => self.take(input),
-                    None => return,
-                },
-                () = tokio::time::sleep_until(next) => {}
-            }
-            for _ in 0..MAX_INPUTS_PER_BATCH {
-                if let Ok(news) = self.heard.try_recv() {
-                    self.hear(news);
-                } else if let Ok(input) = self.inbox.try_recv() {
-                    self.take(input);
-                } else {
-                    break;
-                }
-            }
-            if self.disk.failure.is_none() {
-                let now = self.now();
-                self.replica.tick(now, &mut self.disk);
-                self.care();
-            }
-            self.settle();
-        }
+    /// Tells the replica which nodes are alive. Each turn begins with this.
+    pub(super) fn observe(&mut self) {
+        let clock = Clock::now();
+        let heartbeats = &self.shared.peers.heartbeats;
+        self.replica.observe(self.now(), |node| heartbeats.of(node, clock));
     }
 
-    fn hear(&mut self, news: ReplicaInput) {
+    /// Acts on timers and on the inputs of a turn. Returns `None` once the replica has ended.
+    pub(super) fn end_turn(&mut self, permit: Option<OwnedSemaphorePermit>) -> Option<Wait> {
+        let now = self.now();
+        if self.disk.failure.is_some() {
+            // Sleeping followers would not miss its heartbeats.
+            self.replica.resign(now);
+        } else {
+            if permit.is_some() || !self.replica.is_asleep() {
+                self.replica.tick(now, &mut self.disk);
+            }
+            self.care();
+        }
+        self.settle();
+        let clock = Clock::now();
+        let is_asleep = self.replica.is_asleep();
+        let permit = permit.map(|permit| (clock + WAKEUP_TIME, permit)).or(self.permit.take());
+        self.permit = permit.filter(|(until, _)| !is_asleep && clock < *until);
+        if is_asleep {
+            self.disk.log.close_file();
+        }
+        (!self.is_over).then(|| self.wait(clock))
+    }
+
+    fn wait(&self, clock: Clock) -> Wait {
+        let is_asleep = self.replica.is_asleep();
+        let permit_ends = self.permit.as_ref().map(|(until, _)| *until);
+        if self.disk.failure.is_some() {
+            return Wait { until: permit_ends, is_asleep, needs_permit: false };
+        }
+        let timeout = self.replica.next_timeout().map(|at| self.started + at.since(Instant::ZERO));
+        let needs_permit = is_asleep && timeout.is_some_and(|at| at <= clock);
+        let needs_sweep = !is_asleep
+            || self.replica.role() == Role::Leader
+            || self.known_next < self.replica.committed()
+            || self.quota_fault.is_some()
+            || self.disk.log.is_waiting();
+        let sweep = needs_sweep.then_some(self.next_sweep);
+        let timers = [timeout.filter(|_| !needs_permit), sweep, self.next_sync, permit_ends];
+        Wait { until: timers.into_iter().flatten().min(), is_asleep, needs_permit }
+    }
+
+    /// Whether this replica leads a log that syncs each append, is awake, and has no append under way.
+    pub(super) fn is_idle_leader(&self) -> bool {
+        self.replica.role() == Role::Leader
+            && !self.replica.is_asleep()
+            && self.manifest.settings.sync_ms == 0
+            && self.waiting.is_empty()
+            && !self.is_over
+    }
+
+    pub(super) fn hear(&mut self, news: ReplicaInput) {
         let now = self.now();
         if matches!(
             news,
             ReplicaInput::Stored(_) | ReplicaInput::Vote(_) | ReplicaInput::Members(_)
         ) {
             self.shared.peers.starts.note_write();
+            let syncs = self.disk.log.counters().syncs.count();
+            let new = syncs - std::mem::replace(&mut self.syncs, syncs);
+            self.shared.syncs.fetch_add(new, Ordering::Relaxed);
         }
         match news {
             ReplicaInput::Stored(id) => {
@@ -186,10 +231,12 @@ impl Task {
             ReplicaInput::Read(to, from, entries) => {
                 self.replica.send_entries(to, from, entries, &self.disk);
             }
-            ReplicaInput::Expired(position, event) => {
-                self.replica.drop_before(position, &mut self.disk);
+            ReplicaInput::Expired(Expired { position, event, next_at }) => {
+                self.replica.drop_before(now, position, &mut self.disk);
                 if first_event(&self.disk.log).is_ok_and(|first| first < event) {
                     self.raise_floor(event, oneshot::channel().0);
+                } else if let Some(check) = &mut self.retention {
+                    check.holds_until = next_at;
                 }
             }
             ReplicaInput::Members(members) => {
@@ -203,7 +250,7 @@ impl Task {
         }
     }
 
-    fn take(&mut self, input: Input) {
+    pub(super) fn take(&mut self, input: Input) {
         let now = self.now();
         match input {
             // A replica that cannot write is as good as dead for the others.
@@ -219,13 +266,15 @@ impl Task {
                 self.replica.handle(now, from, message, &mut self.disk);
             }
             Input::Append(append, reply) => {
+                // Also a follower, whose leader may be dead.
+                self.replica.wake(now);
                 if let Err(error) = self.propose(now, &append, reply) {
                     let (reply, error) = *error;
                     let _ = reply.send(Err(error));
                 }
             }
             Input::Trim(position, trimmed) => {
-                self.replica.drop_before(position, &mut self.disk);
+                self.replica.drop_before(now, position, &mut self.disk);
                 // The caller may have given up.
                 let _ = trimmed.send(first_event(&self.disk.log));
             }
@@ -237,12 +286,14 @@ impl Task {
             }
             Input::Change(members) => self.replica.change(now, members, &mut self.disk),
             Input::End(reply) => {
+                self.replica.wake(now);
                 self.replica.end(now, &mut self.disk);
                 self.ending.push(reply);
             }
             Input::HandOver(may_lead) => {
                 self.replica.hand_over(now, |member| may_lead(member));
             }
+            Input::Wake => self.replica.wake(now),
             Input::Alone => {
                 // Two nodes that are told so, one after the other, must not seem to be the same.
                 let generation = wall_clock().0 << 16 | u64::from(OsRng.next_u32() as u16);
@@ -389,7 +440,7 @@ impl Task {
         {
             return Err(Box::new((reply, error)));
         }
-        if let Some(entry) = self.replica.propose(payload, &mut self.disk) {
+        if let Some(entry) = self.replica.propose(now, payload, &mut self.disk) {
             self.waiting.push_back(PendingAppend { entry, head, reply });
         }
         Ok(())
@@ -402,7 +453,7 @@ impl Task {
         }
         let mut head = self.disk.next_head(Default::default(), 0);
         head.floor = head.floor.max(event.min(head.follows));
-        let entry = self.replica.propose(head.encode(&[]), &mut self.disk);
+        let entry = self.replica.propose(self.now(), head.encode(&[]), &mut self.disk);
         self.waiting.extend(entry.map(|entry| PendingAppend { entry, head, reply }));
     }
 
@@ -419,7 +470,7 @@ impl Task {
             Err(error) => return Err(Box::new((reply, error))),
         };
         for payload in &append.events {
-            last = self.replica.propose(payload.clone(), &mut self.disk);
+            last = self.replica.propose(self.now(), payload.clone(), &mut self.disk);
         }
         self.waiting.extend(last.map(|entry| PendingAppend { entry, head, reply }));
         Ok(())
@@ -428,7 +479,7 @@ impl Task {
     /// Finds out where the log ends, without writing anything.
     fn ask(&mut self, reply: Reply) -> Result<(), Box<(Reply, LogsError)>> {
         let end = next_event(&self.disk.log, self.replica.committed());
-        match (end, self.replica.ask(&self.disk)) {
+        match (end, self.replica.ask(self.now(), &self.disk)) {
             (Err(error), _) => Err(Box::new((reply, error))),
             // It has just begun to lead.
             (Ok(_), None) => {
@@ -457,7 +508,9 @@ impl Task {
         if now < self.next_sweep {
             return;
         }
-        self.next_sweep = now + RETENTION_INTERVAL;
+        // At whole seconds, so that many sleeping leaders share one wake-up of the thread.
+        let seconds = (now + RETENTION_INTERVAL).duration_since(self.shared.started).as_secs();
+        self.next_sweep = self.shared.started + Duration::from_secs(seconds);
         if self.disk.log.is_waiting() {
             self.disk.log.retry();
         }
@@ -472,24 +525,38 @@ impl Task {
         // A leader sends refused entries again, unless it has dropped them meanwhile.
         self.quota_fault.take_if(|(at, _)| now.duration_since(*at) > RETENTION_INTERVAL);
         self.note_known();
+        if self.replica.role() == Role::Leader {
+            self.find_expired();
+        }
+    }
+
+    /// Looks for the events that the retention drops, unless the last look still holds.
+    fn find_expired(&mut self) {
+        let names = lock(&self.shared.names);
         // The list may have a longer retention, and a node that has just started has not read it yet.
-        if !lock(&self.shared.names).has(&manifest.id) {
+        if !names.has(&self.manifest.id) {
             return;
         }
-        let settings = lock(&self.shared.names).settings_of(&manifest);
-        let Settings { keep_events, keep_bytes, keep_ms, .. } = settings;
-        if self.replica.role() == Role::Leader && (keep_events, keep_bytes, keep_ms) != (0, 0, 0) {
-            let log = self.disk.log.clone();
-            let news = self.news.clone();
-            let committed = self.replica.committed();
-            net_task::spawn_blocking(move || {
-                if let Ok((position, event)) =
-                    expired(&log, committed, &settings, earliest_wall_clock())
-                {
-                    let _ = news.send(ReplicaInput::Expired(position, event));
-                }
-            });
+        let settings = names.settings_of(&self.manifest);
+        drop(names);
+        let committed = self.replica.committed();
+        let now = earliest_wall_clock();
+        let still_holds = self.retention.as_ref().is_some_and(|last| {
+            (last.committed, &last.settings) == (committed, &settings) && now < last.holds_until
+        });
+        if still_holds || [settings.keep_events, settings.keep_bytes, settings.keep_ms] == [0; 3] {
+            return;
         }
+        let holds_until = UnixMillis(0);
+        self.retention =
+            Some(RetentionCheck { committed, settings: settings.clone(), holds_until });
+        let log = self.disk.log.clone();
+        let news = self.news.clone();
+        net_task::spawn_blocking(move || {
+            if let Ok(expired) = expired(&log, committed, &settings, now) {
+                let _ = news.send(ReplicaInput::Expired(expired));
+            }
+        });
     }
 
     /// Writes down what the log has, now and then.
@@ -509,7 +576,7 @@ impl Task {
     }
 
     /// Does what the replica wants, and answers and shows what has changed.
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         loop {
             self.replica.flush(&self.disk);
             let mut is_done = true;
@@ -540,7 +607,8 @@ impl Task {
                 self.disk.failure.get_or_insert(error.to_string());
             }
         }
-        let mut view = view_of(self.now(), &self.replica, &self.disk, &self.manifest);
+        let is_full = self.shared.is_full.load(Ordering::Relaxed);
+        let mut view = view_of(self.now(), &self.replica, &self.disk, &self.manifest, is_full);
         view.quota_fault = self.quota_fault.as_ref().map(|(_, fault)| fault.clone());
         let mut has_other_role = false;
         self.view.send_if_modified(|old| {

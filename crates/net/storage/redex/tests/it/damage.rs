@@ -14,13 +14,14 @@ async fn pause() {
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
-fn first_segment(folder: &Path) -> PathBuf {
-    folder.join("logs/x/events/0000000000000000.seg")
+/// The segment with most events of the log `x`. The first one is small.
+fn main_segment(folder: &Path) -> PathBuf {
+    folder.join("logs/x/events/0000000000000001.seg")
 }
 
-/// Changes bytes of the first segment of the log `x`, at a fraction of its records.
+/// Changes bytes of that segment, at a fraction of its records.
 fn damage(folder: &Path, fraction: f64, change: impl FnOnce(&mut [u8])) {
-    let segment = first_segment(folder);
+    let segment = main_segment(folder);
     let mut bytes = fs::read(&segment).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     let from = (end as f64 * fraction) as usize;
@@ -144,7 +145,7 @@ async fn a_record_that_is_found_damaged_is_fixed_while_the_node_runs() {
     damage(&mesh.folder(1), 0.5, spoil);
     let log = mesh.log(1, "x").await;
     let is_spoiled = || {
-        let bytes = fs::read(first_segment(&mesh.folder(1))).unwrap();
+        let bytes = fs::read(main_segment(&mesh.folder(1))).unwrap();
         bytes.windows(100).any(|part| part == [0xee; 100])
     };
     assert!(is_spoiled());
@@ -162,7 +163,7 @@ async fn a_replica_that_cannot_be_fixed_gets_its_log_from_the_others() {
     mesh.stop(1).await;
     fs::File::options()
         .write(true)
-        .open(first_segment(&mesh.folder(1)))
+        .open(main_segment(&mesh.folder(1)))
         .unwrap()
         .set_len(5_000)
         .unwrap();
@@ -184,14 +185,14 @@ async fn the_only_replica_names_what_is_damaged_and_changes_nothing() {
     create(&mesh, 1).await;
     mesh.stop(0).await;
     damage(&mesh.folder(0), 0.5, spoil);
-    let before = fs::read(first_segment(&mesh.folder(0))).unwrap();
+    let before = fs::read(main_segment(&mesh.folder(0))).unwrap();
     mesh.start_member(0).await;
     let logs = mesh.member(0).storage.logs().clone();
     let fault = logs.status("x").await.unwrap().replicas[0].fault.clone().unwrap();
-    assert!(fault.contains("0000000000000000.seg, byte"), "{fault}");
+    assert!(fault.contains("0000000000000001.seg, byte"), "{fault}");
     let error = logs.open("x").await.unwrap().append("more").await.unwrap_err().to_string();
     assert!(error.contains("damaged"), "{error}");
-    let after = fs::read(first_segment(&mesh.folder(0))).unwrap();
+    let after = fs::read(main_segment(&mesh.folder(0))).unwrap();
     assert!(before == after);
 }
 

@@ -9,6 +9,7 @@ mod lists;
 mod mesh;
 mod names;
 mod placement;
+mod quiet;
 mod quotas;
 mod recovery;
 mod retention;

@@ -25,9 +25,30 @@ fn nor_while_other_nodes_take_the_log() {
     });
 }
 
+#[test]
+fn nor_while_the_log_sleeps_between_the_faults() {
+    net_sim::seeds!(20, |seed| {
+        let mut world = World::new(seed, 3 + 2 * (seed % 2) as usize, 2);
+        let mut sleeps = 0;
+        for _ in 0..100 {
+            let steps = world.rng.below(6);
+            trouble_for(&mut world, 43, steps);
+            let pause = world.rng.below(12_000);
+            world.run(Duration::from_millis(pause));
+            sleeps += u32::from(world.is_asleep());
+        }
+        assert!(sleeps > 0);
+        world.converge();
+    });
+}
+
 /// Lets nodes and links fail for a minute, with writes and reads meanwhile.
 fn trouble(world: &mut World, kinds: u64) {
-    for _ in 0..600 {
+    trouble_for(world, kinds, 600);
+}
+
+fn trouble_for(world: &mut World, kinds: u64, steps: u64) {
+    for _ in 0..steps {
         let at = world.rng.below(world.size() as u64) as usize;
         match world.rng.below(kinds) {
             0 => world.crash(at),
@@ -65,7 +86,7 @@ fn a_successor_leads_soon_and_the_old_leaders_rest_is_set_aside() {
         world.run(STEP);
         assert_eq!(world.acknowledged(), 2);
         world.cut(BTreeSet::new());
-        world.run(Duration::from_secs(2));
+        world.run(Duration::from_secs(5));
         assert!(world.quarantined() > 0);
         world.converge();
     });

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use net_replica::{Config, Members, Message, Output, Replica, Role};
+use net_replica::{Config, Members, Message, NodeHeartbeat, Output, Replica, Role};
 use net_types::{Instant, NodeId};
 
 use crate::disk::{SimStore, Write};
@@ -116,7 +116,10 @@ impl Net {
         let end = self.now + time;
         while self.now < end {
             self.now += Duration::from_millis(50);
-            for Member { store, replica, .. } in &mut self.members {
+            for (at, Member { store, replica, .. }) in self.members.iter_mut().enumerate() {
+                let heartbeat = NodeHeartbeat { incarnation: 0, overdue: Duration::ZERO };
+                let hears = |node: NodeId| !self.cut.contains(&(node.0 as usize - 1, at));
+                replica.observe(self.now, |node| hears(node).then_some(heartbeat));
                 replica.tick(self.now, store);
             }
             self.settle();
@@ -139,7 +142,7 @@ impl Net {
     fn write(&mut self, at: usize) -> bool {
         let Member { store, replica, .. } = &mut self.members[at];
         let payload = Bytes::from(format!("{at} {:?}", self.now));
-        let Some(id) = replica.propose(payload, store) else { return false };
+        let Some(id) = replica.propose(self.now, payload, store) else { return false };
         self.settle();
         self.members[at].replica.acknowledged() > id.index
     }
@@ -322,6 +325,24 @@ fn one_member_continues_alone_and_others_begin_again() {
     net.run(Duration::from_secs(10));
     assert!([old, other].iter().all(|at| net.members[*at].replica.has_diverged()));
     assert!(net.write(chosen));
+}
+
+#[test]
+fn sleeping_members_replace_a_leader_that_resigns_and_finds_no_successor() {
+    let mut net = Net::new(0);
+    let [old, one, other] = net.roles();
+    assert!(net.members.iter().all(|member| member.replica.is_asleep()));
+    let replica = &mut net.members[old].replica;
+    replica.resign(net.now);
+    let is_handover = |it: &Output| matches!(it, Output::Send(_, Message::TakeOver { .. }));
+    for output in core::iter::from_fn(|| replica.poll()).filter(|it| !is_handover(it)) {
+        let Output::Send(to, message) = output else { continue };
+        net.mail.push_back((old, to.0 as usize - 1, message));
+    }
+    // Before the old leader's own timeout.
+    net.run(BEAT * 2 + BEAT / 2);
+    let new = net.leader_of([one, other]);
+    assert!(net.write(new));
 }
 
 #[test]

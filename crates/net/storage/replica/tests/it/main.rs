@@ -4,4 +4,5 @@
 mod agreement;
 mod disk;
 mod drills;
+mod sleep;
 mod world;

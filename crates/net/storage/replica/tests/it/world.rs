@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use bytes::Bytes;
-use net_replica::{Config, Members, Message, Output, Replica, Role, Stage, Store};
+use net_replica::limits::SILENT_HEARTBEATS;
+use net_replica::{Config, Members, Message, NodeHeartbeat, Output, Replica, Role, Stage, Store};
 use net_sim::SimRng;
 use net_types::{Instant, NodeId};
 use net_wire::{EntryId, LogEntry, RecordKind};
@@ -13,6 +14,25 @@ use net_wire::{EntryId, LogEntry, RecordKind};
 use crate::disk::{SimStore, Write};
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
+const NODE_HEARTBEAT: Duration = Duration::from_secs(1);
+/// Checks for silent nodes between two heartbeats of a node.
+const CHECKS: u32 = 4;
+
+/// The last sign of another node.
+#[derive(Clone, Copy)]
+struct Heard {
+    at: Instant,
+    life: u64,
+    incarnation: u64,
+}
+
+impl Heard {
+    fn heartbeat(self, now: Instant) -> Option<NodeHeartbeat> {
+        let overdue = now.since(self.at + NODE_HEARTBEAT);
+        let heartbeat = NodeHeartbeat { incarnation: self.incarnation, overdue };
+        (overdue < HEARTBEAT * SILENT_HEARTBEATS).then_some(heartbeat)
+    }
+}
 
 #[derive(Debug)]
 enum Event {
@@ -20,6 +40,7 @@ enum Event {
     Synced { at: usize, life: u64, write: Write },
     Read { at: usize, life: u64, to: NodeId, from: u64 },
     Tick { at: usize, number: u64 },
+    CheckNodes { at: usize, round: u32 },
 }
 
 struct Member {
@@ -40,6 +61,9 @@ struct Member {
     checked: u64,
     /// Its next tick; earlier ones count for nothing.
     tick: u64,
+    /// The timeout of its sleep for which that tick is planned.
+    delayed: Option<Instant>,
+    heard: BTreeMap<NodeId, Heard>,
 }
 
 /// What can be wrong with the world.
@@ -68,6 +92,10 @@ pub(crate) struct World {
     /// Payloads that were acknowledged, by index.
     acknowledged: BTreeMap<u64, Bytes>,
     written: u64,
+    /// Messages between members.
+    pub(crate) sent: u64,
+    /// The longest time for which other logs delay the tick of a sleeping member.
+    pub(crate) backlog: Duration,
 }
 
 fn id(at: usize) -> NodeId {
@@ -90,6 +118,8 @@ impl World {
             left: None,
             checked: 0,
             tick: 0,
+            delayed: None,
+            heard: BTreeMap::new(),
         };
         let members = (0..size + spare).map(|at| member(&mut rng, at)).collect();
         let mut world = Self {
@@ -105,7 +135,13 @@ impl World {
             shown: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             written: 0,
+            sent: 0,
+            backlog: Duration::from_secs(1),
         };
+        for at in 0..size + spare {
+            let phase = Duration::from_millis(world.rng.below(1_000));
+            world.plan(phase, Event::CheckNodes { at, round: 0 });
+        }
         (0..size).for_each(|at| world.start(at));
         world
     }
@@ -140,13 +176,15 @@ impl World {
         };
         let vote = member.store.vote;
         let store = &member.store;
-        member.replica = Some(Replica::new(now, config, vote, 0, store));
+        member.replica.insert(Replica::new(now, config, vote, 0, store)).start_asleep();
+        member.delayed = None;
         self.settle(at);
     }
 
     pub(crate) fn crash(&mut self, at: usize) {
         let member = &mut self.members[at];
         member.replica = None;
+        member.heard.clear();
         member.waiting.clear();
         member.readers.clear();
         member.store.crash(&mut self.rng);
@@ -164,6 +202,7 @@ impl World {
         let member = &mut self.members[at];
         member.is_lost = !member.is_absent;
         member.is_absent = true;
+        member.life += 1;
         member.store = SimStore::default();
     }
 
@@ -175,7 +214,7 @@ impl World {
         }
         nodes.truncate(1 + 2 * self.rng.below(nodes.len() as u64 / 2) as usize);
         for at in 0..self.members.len() {
-            let now = self.local(at);
+            let now = self.observe(at);
             let member = &mut self.members[at];
             if let Some(replica) = &mut member.replica {
                 replica.change(now, nodes.clone(), &mut member.store);
@@ -201,6 +240,44 @@ impl World {
         }
     }
 
+    /// Notes a sign of another node.
+    fn hear(&mut self, at: usize, from: usize) {
+        let now = self.local(at);
+        let life = self.members[from].life;
+        self.count += 1;
+        let heard = &mut self.members[at].heard;
+        let last = heard.get(&id(from)).filter(|it| it.life == life && it.heartbeat(now).is_some());
+        let incarnation = last.map_or(self.count, |last| last.incarnation);
+        heard.insert(id(from), Heard { at: now, life, incarnation });
+    }
+
+    /// Sends the heartbeat of a node. A node runs also while it has no part in the log.
+    fn beat(&mut self, from: usize) {
+        if self.members[from].replica.is_none() && !self.members[from].is_absent {
+            return;
+        }
+        for at in 0..self.members.len() {
+            if self.arrives(from, at) {
+                self.hear(at, from);
+            }
+        }
+    }
+
+    fn arrives(&mut self, from: usize, to: usize) -> bool {
+        let is_cut = self.cut_off.contains(&from) != self.cut_off.contains(&to);
+        !is_cut && !self.rng.chance(self.faults.loss)
+    }
+
+    /// Tells a member which nodes it hears. Returns its time.
+    fn observe(&mut self, at: usize) -> Instant {
+        let now = self.local(at);
+        let Member { replica, heard, .. } = &mut self.members[at];
+        if let Some(replica) = replica {
+            replica.observe(now, |node| heard.get(&node)?.heartbeat(now));
+        }
+        now
+    }
+
     pub(crate) fn cut(&mut self, side: BTreeSet<usize>) {
         self.cut_off = side;
     }
@@ -209,9 +286,10 @@ impl World {
     pub(crate) fn write(&mut self) {
         for at in 0..self.members.len() {
             let payload = Bytes::from(self.written.to_string());
+            let now = self.observe(at);
             let member = &mut self.members[at];
             let Some(replica) = &mut member.replica else { continue };
-            if let Some(id) = replica.propose(payload, &mut member.store) {
+            if let Some(id) = replica.propose(now, payload, &mut member.store) {
                 member.waiting.insert(id.index, id);
                 self.written += 1;
             }
@@ -223,9 +301,10 @@ impl World {
     pub(crate) fn read(&mut self) {
         let must_see = self.acknowledged.last_key_value().map_or(0, |(index, _)| index + 1);
         for at in 0..self.members.len() {
+            let now = self.observe(at);
             let member = &mut self.members[at];
             let Some(replica) = &mut member.replica else { continue };
-            if let Some(question) = replica.ask(&member.store) {
+            if let Some(question) = replica.ask(now, &member.store) {
                 member.readers.push((question, replica.committed(), must_see));
             }
             self.settle(at);
@@ -235,10 +314,12 @@ impl World {
     /// Has the leaders drop all but the newest entries.
     pub(crate) fn trim(&mut self, keep: u64) {
         for at in 0..self.members.len() {
+            let now = self.observe(at);
             let member = &mut self.members[at];
             if let Some(replica) = &mut member.replica {
                 let position = replica.committed().saturating_sub(keep);
-                replica.drop_before(position, &mut member.store);
+                replica.drop_before(now, position, &mut member.store);
+                self.settle(at);
             }
         }
     }
@@ -260,10 +341,20 @@ impl World {
 
     fn step(&mut self, event: Event) {
         let at = match &event {
-            Event::Deliver { to, .. } => *to,
+            Event::Deliver { to, from, .. } => {
+                self.hear(*to, from.0 as usize - 1);
+                *to
+            }
+            &Event::CheckNodes { at, round } => {
+                if round.is_multiple_of(CHECKS) {
+                    self.beat(at);
+                }
+                self.plan(NODE_HEARTBEAT / CHECKS, Event::CheckNodes { at, round: round + 1 });
+                at
+            }
             Event::Synced { at, .. } | Event::Read { at, .. } | Event::Tick { at, .. } => *at,
         };
-        let now = self.local(at);
+        let now = self.observe(at);
         if let Event::Deliver { from, .. } = &event
             && self.members[at].is_absent
         {
@@ -286,7 +377,11 @@ impl World {
                 let entries = store.read(from, 8);
                 replica.send_entries(to, from, entries, store);
             }
-            Event::Tick { number, .. } if number == member.tick => replica.tick(now, store),
+            Event::Tick { number, .. } if number == member.tick => {
+                member.delayed = None;
+                replica.tick(now, store);
+            }
+            Event::CheckNodes { .. } => {}
             Event::Synced { .. } | Event::Read { .. } | Event::Tick { .. } => return,
         }
         self.settle(at);
@@ -294,18 +389,12 @@ impl World {
 
     /// Carries out what a member wants, and looks at what it shows.
     fn settle(&mut self, at: usize) {
-        let now = self.local(at);
         let life = self.members[at].life;
-        let Member { replica: Some(replica), store, rate, .. } = &mut self.members[at] else {
-            return;
-        };
+        let Member { replica: Some(replica), store, .. } = &mut self.members[at] else { return };
         replica.flush(store);
         let outputs: Vec<Output> = core::iter::from_fn(|| replica.poll()).collect();
         let writes = std::mem::take(&mut store.begun);
-        let left = replica.next_timeout().since(now);
-        let tick = Duration::from_nanos(left.as_nanos() as u64 / *rate * 1_000 + 2_000);
-        self.members[at].tick = self.count + 1;
-        self.plan(tick, Event::Tick { at, number: self.count + 1 });
+        self.plan_tick(at);
         let mut delay = Duration::ZERO;
         for write in writes {
             // A disk finishes writes in order.
@@ -318,8 +407,8 @@ impl World {
                 Output::Read(to, from) => self.plan(delay, Event::Read { at, life, to, from }),
                 Output::Send(to, message) => {
                     let target = to.0 as usize - 1;
-                    let is_cut = self.cut_off.contains(&at) != self.cut_off.contains(&target);
-                    if !is_cut && !self.rng.chance(self.faults.loss) {
+                    self.sent += 1;
+                    if self.arrives(at, target) {
                         self.plan(delay, Event::Deliver { to: target, from: id(at), message });
                     }
                 }
@@ -333,6 +422,22 @@ impl World {
             member.waiting.clear();
             member.readers.clear();
         }
+    }
+
+    fn plan_tick(&mut self, at: usize) {
+        let now = self.local(at);
+        let member = &mut self.members[at];
+        let Some(replica) = &member.replica else { return };
+        let timeout = replica.next_timeout();
+        let delayed = timeout.filter(|_| replica.is_asleep());
+        if std::mem::replace(&mut member.delayed, delayed) == delayed && delayed.is_some() {
+            return;
+        }
+        member.tick = self.count + 1;
+        let Some(timeout) = timeout else { return };
+        let left = timeout.since(now).as_nanos() as u64 / member.rate * 1_000 + 2_000;
+        let backlog = delayed.map_or(0, |_| self.rng.below(self.backlog.as_nanos() as u64));
+        self.plan(Duration::from_nanos(left + backlog), Event::Tick { at, number: self.count + 1 });
     }
 
     fn pause(&mut self) -> Duration {
@@ -382,6 +487,7 @@ impl World {
         self.write();
         self.run(Duration::from_secs(10));
         assert!(self.acknowledged.len() > before, "the members agree again");
+        assert!(self.is_asleep(), "the log sleeps again");
         let leader = &self.members[self.leader().unwrap()];
         let members = leader.replica.as_ref().unwrap().members().clone();
         assert_eq!(members.stage, Stage::Settled);
@@ -395,6 +501,32 @@ impl World {
             let shown = self.shown.get(index).unwrap();
             assert_eq!((shown.kind, &shown.payload), (RecordKind::Command, payload));
         }
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.members.iter().filter_map(|member| member.replica.as_ref())
+    }
+
+    /// Whether the log has a leader, and all members that run sleep.
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.leader().is_some() && self.replicas().all(Replica::is_asleep)
+    }
+
+    /// Whether all members run, and have committed all entries.
+    pub(crate) fn have_all(&self) -> bool {
+        let end = self.members.iter().map(|member| member.store.end()).max();
+        let has_all = |it: &&Replica| Some(it.committed()) == end && !it.is_recovering();
+        self.replicas().filter(has_all).count() == self.size()
+    }
+
+    /// The newest term.
+    pub(crate) fn term(&self) -> u64 {
+        self.replicas().map(Replica::term).max().unwrap()
+    }
+
+    /// The number of entries on each member.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = usize> {
+        self.members.iter().map(|member| member.store.entries.len())
     }
 
     pub(crate) fn size(&self) -> usize {

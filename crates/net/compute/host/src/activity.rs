@@ -164,7 +164,7 @@ pub struct NodeRow {
     pub round_trip_us: Option<u64>,
     /// Its subnet, such as `1.2`, while the mesh knows the node.
     pub subnet: Option<String>,
-    /// Its 12 nearest direct peers, each with the round trip in microseconds that it has announced last.
+    /// The neighbours that it keeps, each with the round trip in microseconds that it has announced last.
     pub neighbours: Vec<(u64, u64)>,
     /// The newest answer, if there is one.
     pub activity: Option<Activity>,

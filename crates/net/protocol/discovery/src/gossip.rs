@@ -16,7 +16,7 @@ use net_wire::limits::MAX_HOPS;
 
 use crate::limits::{
     ANNOUNCEMENT_BURST, ANNOUNCEMENT_CHECKS_PER_SEC, ANNOUNCEMENT_INTERVAL, FORWARD_DELAY,
-    MAX_GOSSIP_NEIGHBOURS, MAX_NAMED_NEIGHBOURS,
+    MAX_GOSSIP_NEIGHBOURS,
 };
 use crate::links::Link;
 use crate::nodes::{Age, Copy, Known};
@@ -268,14 +268,14 @@ impl Discovery {
     pub(crate) fn say_presence(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
         let own = cx.node_id();
-        let nearest = self.links.nearest();
-        let neighbours = nearest.iter().take(MAX_NAMED_NEIGHBOURS);
+        let neighbours = self.kept_neighbours(cx);
         let presence = Presence {
             relays: cx.relays(),
             is_hidden: self.own.is_hidden(),
+            prunes: self.prunes(cx, neighbours.len()),
             subnet: cx.subnet(),
             addrs: self.own.reachable_at(),
-            neighbours: neighbours.map(|(_, link)| (link.peer, link.round_trip)).collect(),
+            neighbours,
         };
         let random = cx.random();
         let lifetime = self.own.announced(now, presence.clone(), self.nodes.len(), random);

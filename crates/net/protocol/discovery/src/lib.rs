@@ -32,6 +32,7 @@ mod presence;
 mod protocol;
 mod reputation;
 mod routing;
+mod surplus;
 
 pub use announcement::Signed;
 pub use beacon::{BEACON_BYTES, Beacon};

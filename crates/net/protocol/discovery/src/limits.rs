@@ -20,8 +20,16 @@ pub const MAX_ANNOUNCED_TOTAL_BYTES: usize = 256 << 20;
 pub const GUARANTEED_ANNOUNCED_BYTES: usize = 2 << 10;
 /// Maximum number of topics that one node announces something about.
 pub const MAX_TOPICS_PER_NODE: usize = 16;
-/// Maximum number of neighbours that a node names in its presence, nearest first; 10 bytes each.
+/// Maximum number of neighbours in a presence, nearest first; 10 bytes each.
 pub const MAX_NAMED_NEIGHBOURS: usize = 12;
+/// Number of neighbours that a node whose sessions may rest names in its presence. It keeps these even
+/// if their sessions are idle.
+pub const KEPT_NEIGHBOURS: usize = 8;
+/// Time without use after which any other session closes, if both ends may rest. A new session costs about as
+/// many bytes as an hour of an idle one, but each session also gets a copy of most announcements.
+pub const SURPLUS_SESSION_TIMEOUT: Duration = Duration::from_secs(180);
+/// Time between two searches for such sessions, at about 2 us for each node of the mesh.
+pub const SURPLUS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of addresses that a node gives of itself.
 pub const MAX_OWN_ADDRS: usize = 4;
 /// Maximum number of neighbours that announcements are passed to, nearest first. The others get them from
@@ -89,3 +97,8 @@ pub const QUESTION_BURST: u32 = 64;
 pub const ANNOUNCEMENT_CHECKS_PER_SEC: u32 = 2_000;
 /// Bytes under way on the stream that carries announcements between two neighbours.
 pub const DISCOVERY_WINDOW_BYTES: u32 = 256 << 10;
+
+const _: () = assert!(MIN_NEIGHBOURS <= KEPT_NEIGHBOURS && KEPT_NEIGHBOURS <= MAX_NAMED_NEIGHBOURS);
+const _: () = assert!(
+    2 * net_mesh_core::limits::NEED_CHECK_INTERVAL.as_secs() < SURPLUS_SESSION_TIMEOUT.as_secs()
+);

@@ -48,6 +48,8 @@ pub(crate) struct Link {
     pub(crate) meet_interval: Duration,
     /// When a quicker relay is looked for next.
     race_at: Instant,
+    /// When this side last agreed to close the session.
+    pub(crate) released_at: Option<Instant>,
 }
 
 /// The sessions that carry announcements.
@@ -86,6 +88,7 @@ impl Links {
             meet_at: now,
             meet_interval: HOLE_PUNCH_INTERVAL,
             race_at: now + RACE_INTERVAL,
+            released_at: None,
         };
         let is_new = !self.of_sessions.contains_key(&stream.session);
         if is_new {

@@ -2,7 +2,7 @@
 //!
 //! `1 hops u8, time u32 (us), announcement`; `2 digests 64 x u64`; `3 buckets u64, digests u64 each`;
 //! `4 address`;
-//! `5 answer u8, count u8, addresses`.
+//! `5 answer u8, count u8, addresses`; `6`.
 //!
 //! Invariant: decoding allocates no more than the length of the message.
 
@@ -46,6 +46,8 @@ pub enum Message<'a> {
         /// Where the sender can be reached.
         addrs: Vec<SocketAddr>,
     },
+    /// The sender no longer needs the session. The receiver closes it, unless it needs it.
+    Release,
 }
 
 impl<'a> Message<'a> {
@@ -78,6 +80,7 @@ impl<'a> Message<'a> {
                 addrs.iter().for_each(|addr| encode_addr(*addr, &mut out));
                 out
             }
+            Self::Release => vec![6],
         }
     }
 
@@ -119,6 +122,7 @@ impl<'a> Message<'a> {
                 let addrs = addrs.collect::<Result<_, _>>()?;
                 Self::Meet { is_answer, addrs }
             }
+            6 => Self::Release,
             value => {
                 let what = "message of discovery";
                 return Err(DecodeError::UnknownTag { what, value: value.into() });
@@ -152,6 +156,7 @@ mod tests {
                 Message::Meet { is_answer: true, addrs: vec!["1.2.3.4:5".parse().unwrap()] },
                 vec![5, 1, 1, 4, 1, 2, 3, 4, 5, 0],
             ),
+            (Message::Release, vec![6]),
             (Message::Digests(digests), [&[2; 1][..], &[0; 8], &[2, 1], &[0; 502]].concat()),
         ];
         for (message, bytes) in cases {

@@ -139,6 +139,11 @@ impl Own {
         self.last.as_ref().is_some_and(|(_, last)| last.addrs != addrs)
     }
 
+    /// The neighbours in the last presence.
+    pub(crate) fn named(&self) -> &[(NodeId, Duration)] {
+        self.last.as_ref().map_or(&[], |(_, last)| &last.neighbours)
+    }
+
     pub(crate) fn forget_witness(&mut self, neighbour: NodeId) {
         self.seen.remove(&neighbour);
     }

@@ -159,8 +159,9 @@ fn reach(
     near.insert(own);
     // One with many neighbours does not name them all.
     let is_crowded = |id: &NodeId| {
-        let names = nodes.get(*id).map_or(0, |node| node.presence.neighbours.len());
-        names >= MAX_NAMED_NEIGHBOURS && near.contains(id)
+        let presence = nodes.get(*id).map(|node| &node.presence);
+        presence.is_some_and(|it| it.prunes || it.neighbours.len() >= MAX_NAMED_NEIGHBOURS)
+            && near.contains(id)
     };
     let may_be_unnamed = |node: &Known| {
         let lifetime = node.announcements.get(&Topic::PRESENCE).map(|signed| signed.lifetime);

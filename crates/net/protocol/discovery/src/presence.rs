@@ -1,7 +1,7 @@
 //! The body of a node's presence announcement: its addresses and its neighbours.
 //!
-//! `flags u8 (1: relays, 2: hides), subnet u32, addresses u8 and each, neighbours u8 and for each node id u64
-//! and round trip u16`, the latter in tenths of a millisecond.
+//! `flags u8 (1: relays, 2: hides, 4: prunes), subnet u32, addresses u8 and each, neighbours u8 and for each
+//! node id u64 and round trip u16`, the latter in tenths of a millisecond.
 //!
 //! Invariants:
 //! - Counts are within their limits.
@@ -17,6 +17,7 @@ use crate::limits::{MAX_NAMED_NEIGHBOURS, MAX_OWN_ADDRS};
 
 const RELAYS: u8 = 1;
 const HIDES: u8 = 2;
+const PRUNES: u8 = 4;
 const TENTH_MS: Duration = Duration::from_micros(100);
 
 /// What a node says of itself in each interval.
@@ -27,6 +28,8 @@ pub struct Presence {
     /// Whether its NAT shows another port of it to each destination, so that its addresses serve only
     /// those who see them (a symmetric NAT).
     pub is_hidden: bool,
+    /// Whether it may have sessions beside those with `neighbours`, and closes them without notice.
+    pub prunes: bool,
     /// Its subnet.
     pub subnet: SubnetPath,
     /// Where others saw it, best first.
@@ -41,7 +44,8 @@ impl Presence {
         let addrs = &self.addrs[..self.addrs.len().min(MAX_OWN_ADDRS)];
         let neighbours = &self.neighbours[..self.neighbours.len().min(MAX_NAMED_NEIGHBOURS)];
         let flag = |is_set: bool, bit| if is_set { bit } else { 0 };
-        let flags = flag(self.relays, RELAYS) | flag(self.is_hidden, HIDES);
+        let flags =
+            flag(self.relays, RELAYS) | flag(self.is_hidden, HIDES) | flag(self.prunes, PRUNES);
         let mut out = vec![flags];
         out.extend_from_slice(&self.subnet.to_wire().to_le_bytes());
         out.push(addrs.len() as u8);
@@ -61,6 +65,7 @@ impl Presence {
         let flags = r.u8()?;
         let relays = flags & RELAYS != 0;
         let is_hidden = flags & HIDES != 0;
+        let prunes = flags & PRUNES != 0;
         let subnet =
             SubnetPath::from_wire(r.u32()?).map_err(|_| DecodeError::BadValue("subnet"))?;
         let count = r.u8()?;
@@ -74,7 +79,7 @@ impl Presence {
         let count = r.bounded("neighbours", count.into(), MAX_NAMED_NEIGHBOURS)?;
         let neighbours = (0..count).map(|_| Ok((NodeId(r.u64()?), TENTH_MS * u32::from(r.u16()?))));
         let neighbours = neighbours.collect::<Result<_, DecodeError>>()?;
-        Ok(Self { relays, is_hidden, subnet, addrs, neighbours })
+        Ok(Self { relays, is_hidden, prunes, subnet, addrs, neighbours })
     }
 
     /// The round trip that it names for a neighbour.
@@ -92,6 +97,7 @@ mod tests {
         let presence = Presence {
             relays: true,
             is_hidden: true,
+            prunes: true,
             subnet: "7".parse().unwrap(),
             addrs: vec!["10.0.0.1:80".parse().unwrap()],
             neighbours: vec![(NodeId(5), Duration::from_millis(3))],
@@ -99,7 +105,7 @@ mod tests {
         let mut bytes = presence.encode();
         assert_eq!(
             bytes,
-            [3, 7, 0, 0, 0, 1, 4, 10, 0, 0, 1, 80, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 30, 0]
+            [7, 7, 0, 0, 0, 1, 4, 10, 0, 0, 1, 80, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 30, 0]
         );
         assert_eq!(Presence::decode(&bytes), Ok(presence.clone()));
         (1..bytes.len()).for_each(|cut| assert!(Presence::decode(&bytes[..cut]).is_err()));

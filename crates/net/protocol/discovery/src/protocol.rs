@@ -84,6 +84,8 @@ pub struct Discovery {
     pub(crate) partitions: Partitions,
     /// When a full table is shared out again at the earliest.
     pub(crate) next_eviction_at: Instant,
+    /// When sessions that nothing needs are looked for next.
+    pub(crate) release_at: Instant,
     /// Whether the node announced that it leaves.
     pub(crate) has_left: bool,
 }
@@ -206,7 +208,7 @@ impl Discovery {
         for relay in self.links.take_left_relays() {
             self.note_fault(cx.now(), relay, Fault::Swallowed);
         }
-        if is_changed {
+        if is_changed && self.has_other_kept_neighbours(cx) {
             self.own.announce_soon(cx.now(), self.nodes.len());
         }
         if self.links.take_changes() || is_changed {
@@ -238,6 +240,9 @@ impl Discovery {
             return;
         }
         self.own.forget_witness(link.peer);
+        if link.is_released(cx.now()) {
+            return;
+        }
         let Some(node) = self.nodes.get(link.peer) else { return };
         if let Some(addr) = link.addr {
             self.former.add(PeerAddr::direct(node.entity, addr));
@@ -257,6 +262,7 @@ impl Discovery {
         }
         self.standings.retain(|_, standing| standing.factor(now) > 1);
         self.detect_partition(cx);
+        self.release_surplus(cx);
         let wait = self.find_neighbours(cx);
         let is_meeting = self.meet(cx);
         if !is_meeting {
@@ -298,6 +304,7 @@ impl Protocol for Discovery {
                 }
             }
             Ok(Message::Meet { is_answer, addrs }) => self.on_meet(cx, session, is_answer, &addrs),
+            Ok(Message::Release) => self.on_release(cx, session, peer),
             Err(DecodeError::UnknownTag { .. }) => self.counts.unknown += 1,
             Err(_) => self.note_fault(cx.now(), peer, Fault::Malformed),
         }

@@ -64,6 +64,17 @@ impl RouteScorer<'_> {
             let relays = |via| self.nodes.get(via).is_none_or(|node| node.presence.relays);
             ways.extend(way.filter(|way| relays(way.via)));
         }
+        // A session that neither end names may have closed since. Ways over such sessions can form loops.
+        let may_be_closed = |way: &RouteCandidate| {
+            let names_it = |via: &Known| via.presence.round_trip_to(id).is_some();
+            way.hops == 2
+                && node.presence.round_trip_to(way.via).is_none()
+                && !self.nodes.get(way.via).is_some_and(names_it)
+        };
+        let is_certain = |way: &RouteCandidate| way.hops <= 2 && !may_be_closed(way);
+        if node.presence.prunes && ways.iter().any(is_certain) {
+            ways.retain(|way| !may_be_closed(way));
+        }
         let Some(least_us) = ways.iter().map(|way| way.time_us).min() else { return ways };
         ways.sort_by_key(|way| (way.rest_us >= least_us, way.time_us, way.hops, way.via));
         let is_current = |way: &RouteCandidate| node.next_hops.first() == Some(&way.via);

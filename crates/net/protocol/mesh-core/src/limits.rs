@@ -51,6 +51,8 @@ const _: () = assert!(
 
 /// Lateness of a timer from which on a node was stopped, and not its peers silent.
 pub const SUSPEND_THRESHOLD: Duration = Duration::from_secs(1);
+/// Time between two checks which sessions the protocols wait on, if sessions may rest; about 1 us for each.
+pub const NEED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of bytes that all sessions of a node hold together: messages to send, to be acknowledged, to
 /// be read, and incomplete messages. Beyond the limit, the session with the most bytes is closed, and sessions
 /// with peers of the address book last.

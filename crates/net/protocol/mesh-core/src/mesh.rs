@@ -73,6 +73,8 @@ pub struct Mesh {
     guests: BTreeSet<SessionId>,
     /// Protocols that were told that the node stops.
     closed: usize,
+    /// When the protocols are asked next which sessions they need.
+    check_needs_at: Instant,
 }
 
 impl Mesh {
@@ -80,8 +82,9 @@ impl Mesh {
     pub fn new(endpoint: Endpoint, rng: Seeded, protocols: Protocols) -> Self {
         let credit = CreditBatch::default();
         let draining = Draining::default();
-        let closed = 0;
-        Self { endpoint, rng, protocols, credit, draining, guests: BTreeSet::new(), closed }
+        let guests = BTreeSet::new();
+        let check_needs_at = Instant::ZERO;
+        Self { endpoint, rng, protocols, credit, draining, guests, closed: 0, check_needs_at }
     }
 
     /// The endpoint.
@@ -224,6 +227,16 @@ impl Mesh {
         self.protocols.find(number).filter(may_use)
     }
 
+    /// Keeps sessions from counting as idle while a protocol waits on them.
+    fn check_needs(&mut self, now: Instant) {
+        self.check_needs_at = now + crate::limits::NEED_CHECK_INTERVAL;
+        for (peer, status) in self.endpoint.connected(now).collect::<Vec<_>>() {
+            if self.protocols.entries.iter().any(|p| p.needs_session(status.session)) {
+                self.endpoint.note_needed(now, peer);
+            }
+        }
+    }
+
     /// Keeps a draining session while a protocol needs it.
     fn hold(&mut self, now: Instant, session: SessionId) {
         let is_held = self.protocols.entries.iter().any(|p| p.needs_session(session));
@@ -272,6 +285,9 @@ impl Mesh {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         if is_due(self.next_timeout()) {
             self.endpoint.handle_timeout(now);
+            if self.endpoint.config.may_idle && now >= self.check_needs_at {
+                self.check_needs(now);
+            }
             self.each(now, |protocol, cx| {
                 if is_due(protocol.next_timeout()) {
                     protocol.on_timeout(cx);

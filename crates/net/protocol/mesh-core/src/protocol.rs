@@ -141,7 +141,7 @@ pub trait Protocol: Any + Send {
         false
     }
 
-    /// Whether the protocol still waits for something on a draining session.
+    /// Whether the protocol still waits for something on a session that is draining or idle.
     fn needs_session(&self, _session: SessionId) -> bool {
         false
     }
@@ -296,6 +296,12 @@ impl Cx<'_> {
     /// The session in use for a peer.
     pub fn live_session(&self, peer: NodeId) -> Option<SessionId> {
         self.endpoint.live_session(peer)
+    }
+
+    /// When the session with a peer last carried data, or was seen to be needed; see
+    /// [`NEED_CHECK_INTERVAL`](crate::limits::NEED_CHECK_INTERVAL). `None` if there is none, or it may not rest.
+    pub fn idle_since(&self, peer: NodeId) -> Option<Instant> {
+        self.endpoint.idle_since(peer)
     }
 
     /// Dials a peer by the addresses that the node knows; [`PeerEvent::Up`] or [`PeerEvent::DialFailed`]

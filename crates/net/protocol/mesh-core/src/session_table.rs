@@ -30,6 +30,8 @@ pub(crate) struct Slot {
     pub(crate) subnet: SubnetPath,
     /// When it was last reported that the peer uses another one, which this node does not have.
     pub(crate) displaced_at: Option<Instant>,
+    /// When something last needed the session without sending, such as a call that waits for its reply.
+    pub(crate) needed_at: Instant,
     /// What was passed on for the peer.
     pub(crate) relayed: RelayPace,
     /// Where the peer is known as a neighbour.
@@ -104,6 +106,7 @@ impl SessionTable {
             clock_us,
             subnet: SubnetPath::default(),
             displaced_at: None,
+            needed_at: Instant::ZERO,
             relayed,
             neighbour_at,
             held_bytes,

@@ -260,6 +260,20 @@ impl Endpoint {
         self.dial_again(now);
     }
 
+    /// Notes that the session with a peer is needed now, even if it carries nothing.
+    pub fn note_needed(&mut self, now: Instant, peer: NodeId) {
+        let slot = self.peers.get(&peer).and_then(|peer| peer.live);
+        if let Some(entry) = slot.and_then(|slot| self.sessions.get_mut(slot)) {
+            entry.needed_at = now;
+        }
+    }
+
+    /// When the session with a peer was last used or needed. `None` if there is none, or it may not rest.
+    pub(crate) fn idle_since(&self, peer: NodeId) -> Option<Instant> {
+        let entry = self.live_slot(peer)?;
+        Some(entry.session.idle_since()?.max(entry.needed_at))
+    }
+
     /// Asks every peer whether it is there. Each learns from where that comes, should this node have moved; one
     /// that does not answer counts as silent soon, and is looked for elsewhere.
     pub fn ask_all(&mut self, now: Instant) {

@@ -9,6 +9,7 @@ use net_discovery::{Discovery, Known};
 use net_types::{EntityId, Instant, NodeId, SubnetPath};
 
 use crate::MeshNode;
+use crate::limits::{MAX_FULLY_POLLED_NODES, POLLED_NODES};
 
 /// A node of the mesh, as this one knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub struct MeshMember {
     pub subnet: SubnetPath,
     /// Where others see it.
     pub addrs: Vec<SocketAddr>,
-    /// Nodes that it has direct sessions with, and their round trips; nearest first, at most 12.
+    /// The neighbours that it keeps, and their round trips; nearest first. It may have further sessions.
     pub neighbours: Vec<(NodeId, Duration)>,
     /// Whether it passes packets on.
     pub relays: bool,
@@ -92,6 +93,18 @@ impl MeshNode {
             discovery.nodes().map(|(id, known)| (id, MeshMember::of(known, now))).collect()
         });
         members.unwrap_or_default()
+    }
+
+    /// The nodes that a periodic check of `nodes` asks in every round: all others in a small mesh, or else the
+    /// next few by id. So each node is watched by a few, and the sessions with all others can rest.
+    pub fn polled(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let own = self.node_id();
+        let mut others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != own).collect();
+        if others.len() >= MAX_FULLY_POLLED_NODES {
+            others.sort_unstable_by_key(|node| node.0.wrapping_sub(own.0));
+            others.truncate(POLLED_NODES);
+        }
+        others
     }
 
     /// Whether another node seems to run with this one's key.

@@ -1,4 +1,5 @@
-//! Discovery on the local network: each node multicasts a beacon, and dials the nodes that it hears.
+//! Discovery on the local network: each node multicasts a beacon, and dials a few of the nodes that it
+//! hears.
 //!
 //! Invariants:
 //! - Multicast groups are joined repeatedly, because networks come and go. A missing network is not an error.
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use net_discovery::{BEACON_BYTES, Beacon};
 use net_types::{Backoff, EntityId, PeerAddr};
+use rand_core::{OsRng, RngCore};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
@@ -129,23 +131,25 @@ impl MeshNode {
         act(self.shared.lock().lan.get_or_insert_default())
     }
 
-    /// A node is heard at an address; true if it is to be dialled there. A session with it tries the address if
-    /// it falls silent: both ends may have moved.
+    /// A node is heard at an address; true if it is to be dialled there. Otherwise the address serves a later
+    /// dial, or a session that falls silent: both ends may have moved.
     fn hear_on_lan(&self, entity: EntityId, addr: SocketAddr) -> bool {
         let now = self.shared.now();
         let id = entity.node_id();
         if id == self.node_id() {
             return false;
         }
-        let has_session = self.has_session(id);
-        if has_session {
+        let random = OsRng.next_u64();
+        let is_wanted = self.with_discovery(|discovery, _| discovery.wants_neighbour(id, random));
+        let is_wanted = is_wanted.unwrap_or(true) && !self.has_session(id);
+        if !is_wanted {
             learn(&self.shared, entity, &[addr]);
         }
         self.with_lan(|lan| {
             lan.heard_at = Some(now);
             lan.dialled.retain(|_, at| now.since(*at) < LAN_DIAL_INTERVAL);
             let is_due =
-                !has_session && !lan.dialled.contains_key(&id) && lan.dialled.len() < MAX_LAN_NODES;
+                is_wanted && !lan.dialled.contains_key(&id) && lan.dialled.len() < MAX_LAN_NODES;
             if is_due {
                 lan.dialled.insert(id, now);
             }

@@ -57,6 +57,12 @@ pub const LAN_DIAL_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of nodes of the local network that are dialled in that time.
 pub const MAX_LAN_NODES: usize = 256;
 
+/// The largest mesh in which periodic checks ask all nodes in every round. Each asked node costs two heartbeats
+/// a second.
+pub const MAX_FULLY_POLLED_NODES: usize = net_discovery::limits::KEPT_NEIGHBOURS + 1;
+/// Number of nodes that they ask in every round in a larger mesh.
+pub const POLLED_NODES: usize = 2;
+
 /// Time in which a node tries to reach another one that asks for it.
 pub const REACH_TIME: Duration = Duration::from_secs(3);
 /// Time between two such tries of a node, in the long run; each takes a socket and a few packets.

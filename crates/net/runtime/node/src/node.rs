@@ -303,6 +303,8 @@ impl MeshNode {
             let jitter = f64::from(OsRng.next_u32()) / f64::from(u32::MAX);
             match self.ensure_session(peer).await {
                 Ok(()) => {
+                    let now = self.shared.now();
+                    self.shared.lock().mesh.endpoint_mut().note_needed(now, peer);
                     backoff.reset();
                     is_logged = false;
                 }

@@ -55,6 +55,11 @@ impl Session {
         }
     }
 
+    /// When the session last carried data. `None` if it may not rest.
+    pub fn idle_since(&self) -> Option<Instant> {
+        self.rest.is_allowed.then_some(self.rest.used_at)
+    }
+
     /// Data leaves that the peer has to acknowledge.
     pub(super) fn await_answer(&mut self, now: Instant) {
         if self.rest.unanswered_since.is_none() {

@@ -57,6 +57,7 @@ mod policy;
 mod pressure;
 mod protocol;
 mod quotas;
+mod recheck;
 mod record;
 mod records;
 mod repair;

@@ -69,6 +69,7 @@ pub(crate) struct Peers {
     away: Mutex<BTreeMap<NodeId, Absence>>,
     pub(crate) known: Mutex<Known>,
     pub(crate) roster: Mutex<Roster>,
+    pub(crate) stale: Mutex<crate::recheck::Stale>,
     /// Held while the roster is written.
     pub(crate) remembering: tokio::sync::Mutex<()>,
     /// The reads of blobs by clients of this node, in Unix milliseconds.
@@ -117,6 +118,7 @@ impl Peers {
             away: Mutex::default(),
             known: Mutex::default(),
             roster: Mutex::new(roster),
+            stale: Mutex::default(),
             remembering: tokio::sync::Mutex::default(),
             heat: Mutex::new(Heat::new(MAX_READ_BLOBS)),
             leaving: Leaving::default(),

@@ -43,8 +43,10 @@ const SHORT_UNKEPT_TIME: Duration = Duration::from_secs(3_600);
 pub(crate) struct Repair {
     peers: Arc<Peers>,
     groups: Groups,
-    /// The digests of the other nodes that answered in the last look.
+    /// The digests of the other nodes that answered their last question.
     digests: BTreeMap<NodeId, Vec<u64>>,
+    /// When the last periodic look began.
+    asked_at: Option<Instant>,
     next: Instant,
     looks: u32,
 }
@@ -52,7 +54,7 @@ pub(crate) struct Repair {
 impl Repair {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
         let (groups, digests) = Default::default();
-        Self { peers, groups, digests, next: Instant::now() + INTERVAL, looks: 0 }
+        Self { peers, groups, digests, asked_at: None, next: Instant::now() + INTERVAL, looks: 0 }
     }
 }
 
@@ -63,9 +65,11 @@ impl Task for Repair {
             return wait;
         }
         self.looks = self.looks.wrapping_add(1);
+        let begun = Instant::now();
         if let Err(error) = self.look().await {
             tracing::warn!(target: "net::blobs", %error, "cannot check the copies of blobs");
         }
+        self.asked_at = Some(begun);
         if let Err(error) = tidy(&self.peers, self.looks).await {
             tracing::warn!(target: "net::blobs", %error, "pieces that nothing keeps are not removed");
         }
@@ -121,11 +125,14 @@ struct RepairPass<'p> {
 }
 
 impl Repair {
-    /// Asks the other nodes for the digests that have changed.
+    /// Asks the nodes that are due for the digests that have changed.
     async fn update_digests(&mut self) {
         let peers = &self.peers;
         let mut known = std::mem::take(&mut self.digests);
-        let others = peers.nodes().into_iter().filter(|node| *node != peers.own());
+        let nodes = peers.nodes();
+        known.retain(|node, _| nodes.contains(node));
+        let due = peers.due(self.asked_at, |node| known.contains_key(node));
+        let others = due.into_iter().filter(|node| *node != peers.own());
         let others: Vec<_> =
             others.map(|node| (node, known.remove(&node).unwrap_or_default())).collect();
         let ask = |(node, known): (NodeId, Vec<u64>)| async move {
@@ -136,7 +143,7 @@ impl Repair {
         };
         let answers: Vec<_> =
             iter(others).map(ask).buffer_unordered(PARALLEL_REQUESTS).collect().await;
-        self.digests = answers.into_iter().flatten().collect();
+        self.digests = answers.into_iter().flatten().chain(known).collect();
     }
 
     /// Finds the groups in which something has changed.

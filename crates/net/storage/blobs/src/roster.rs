@@ -18,6 +18,7 @@ use crate::limits::{MAX_REMEMBERED_NODES, NODE_MEMORY_HOURS};
 use crate::peers::{ANSWER_TIME, Peers};
 use crate::policy::Policies;
 use crate::protocol::{BlobResult, NodeResults};
+use crate::recheck::Notifier;
 use crate::totals::ROSTER;
 use crate::{BlobError, Pressure, Usage};
 
@@ -110,11 +111,21 @@ impl Peers {
         !roster.usages.is_empty() && roster.usages.values().all(|usage| usage.policies == own)
     }
 
-    /// Asks the nodes how full they are, and exchanges policies where the digests differ.
+    /// Asks all nodes how full they are, and exchanges policies where the digests differ.
     pub(crate) async fn survey(&self) {
-        let answers: NodeResults<Usage> = self.ask_present("usage", &()).await;
+        self.survey_due(None).await;
+    }
+
+    /// The same for the nodes that are due after a survey that began at `since`.
+    async fn survey_due(&self, since: Option<Instant>) {
+        let mut usages = lock(&self.roster).usages.clone();
+        let present = self.present();
+        let mut due = self.due(since, |node| usages.contains_key(node));
+        due.retain(|node| present.contains(node));
+        usages.retain(|node, _| present.contains(node) && !due.contains(node));
+        let answers: NodeResults<Usage> = self.ask_each(due, "usage", &()).await;
         let answers = answers.into_iter().filter_map(|(id, usage)| Some((NodeId(id), usage.ok()?)));
-        let mut usages: BTreeMap<NodeId, Usage> = answers.collect();
+        usages.extend(answers);
         for (node, usage) in &mut usages {
             if usage.policies != self.store.policies().digest() {
                 usage.policies = self.exchange_policies(*node).await.unwrap_or(usage.policies);
@@ -173,25 +184,37 @@ impl Peers {
 pub(crate) struct Survey {
     peers: Arc<Peers>,
     nodes: Vec<NodeId>,
+    notifier: Notifier,
+    /// When the last survey began, and when it ended.
+    begun: Option<Instant>,
     surveyed: Instant,
     aged: Instant,
 }
 
 impl Survey {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        Self { peers, nodes: Vec::new(), surveyed: Instant::now(), aged: Instant::now() }
+        let now = Instant::now();
+        let notifier = Notifier::default();
+        Self { peers, nodes: Vec::new(), notifier, begun: None, surveyed: now, aged: now }
     }
 }
 
 impl Task for Survey {
     async fn reconcile(&mut self) -> Duration {
-        let nodes = self.peers.nodes();
+        let peers = &self.peers;
+        self.notifier.report_failures(peers).await;
+        let nodes = peers.nodes();
         if nodes != self.nodes || self.surveyed.elapsed() >= INTERVAL {
-            self.peers.survey().await;
+            peers.survey_due(self.begun.replace(Instant::now())).await;
             (self.nodes, self.surveyed) = (nodes, Instant::now());
+            let own = lock(&peers.roster).usages.get(&peers.own()).copied();
+            if let Some(own) = own {
+                self.notifier.report_changes(peers, &own).await;
+            }
         }
         if self.aged.elapsed() >= HOUR {
             self.aged = Instant::now();
+            peers.recheck(None);
             let age = |all: &mut BTreeMap<u64, Remembered>| {
                 let absent = all.iter_mut().filter(|(id, _)| !self.nodes.contains(&NodeId(**id)));
                 absent.for_each(|(_, node)| node.absent_hours += 1);

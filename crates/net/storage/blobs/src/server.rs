@@ -25,6 +25,7 @@ use crate::protocol::{
     SetPolicy, Step, StoreCopy, Upload,
 };
 use crate::quotas::Charge;
+use crate::recheck::RECHECK;
 use crate::record::Record;
 use crate::repair::Repair;
 use crate::roster::{Roster, Survey};
@@ -317,6 +318,11 @@ fn local(service: Service, peers: &Arc<Peers>) -> Service {
         let digests = peers.store.segments.totals(Totals::all_digests);
         Ok((fingerprint(digests.iter().copied()) != known).then_some(digests))
     });
+    let service =
+        on(service, peers, (RECHECK, Access::Member), async |peers, node: Option<u64>| {
+            peers.recheck(node.map(NodeId));
+            Ok(())
+        });
     let service = on(service, peers, ("scrub", Access::Manage), async |peers, (): ()| {
         Ok(peers.store.scrub.start())
     });

@@ -7,6 +7,7 @@ mod hostile;
 mod messages;
 mod model;
 mod moves;
+mod recheck;
 pub(crate) mod rig;
 mod shards;
 mod simulation;

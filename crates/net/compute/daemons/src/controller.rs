@@ -1,13 +1,13 @@
 //! The controller of one daemon: assigns its host and standbys, and drives its moves.
 //!
 //! The controller keeps one long-poll call open to each assigned node. The node replies when its role changes.
-//! So the controller notices a failure at once, and a healthy daemon costs one call per minute.
+//! So the controller notices a failure at once, and a healthy daemon sends nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures_util::stream::FuturesUnordered;
 use net_redex::Event;
 use net_types::{Backoff, lock};
@@ -17,7 +17,7 @@ use crate::chain::Chain;
 use crate::history::History;
 use crate::journal::{self, open_history};
 use crate::operator;
-use crate::placement::candidates;
+use crate::placement::{Offence, candidates};
 use crate::plan::{Assignee, Need, need};
 use crate::protocol::{Assign, Assignment, DaemonInfo};
 use crate::record::{DaemonCommand, Spec};
@@ -50,7 +50,9 @@ pub(crate) struct Controller<'a, M: Mesh> {
     tail: <M::Log as Journal>::Tail,
     /// The nodes that look after the daemon, or are to.
     nodes: BTreeMap<u64, Assignee>,
-    calls: FuturesUnordered<BoxFuture<'static, NodeReply>>,
+    calls: FuturesUnordered<Abortable<BoxFuture<'static, NodeReply>>>,
+    /// Cancels the open call to each node. A node stands by for as long as its call is open.
+    cancels: BTreeMap<u64, AbortHandle>,
     /// Number of the last call.
     last_call: u64,
     /// Searches for a host that found none, and when the next one may be.
@@ -75,6 +77,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
             tail: log.follow(next),
             nodes: BTreeMap::new(),
             calls: FuturesUnordered::new(),
+            cancels: BTreeMap::new(),
             last_call: 0,
             searches: 0,
             search_at: Instant::now(),
@@ -93,6 +96,8 @@ impl<'a, M: Mesh> Controller<'a, M> {
             self.history.steps.clear();
             self.history.last.outputs.clear();
             self.show();
+            let dismissed = self.cancels.extract_if(.., |node, _| !self.nodes.contains_key(node));
+            dismissed.for_each(|(_, call)| call.abort());
             tokio::select! {
                 events = self.tail.next() => for Event { seq: at, data, .. } in events? {
                     if let Some(record) = self.chain.take(&data).filter(|_| at >= self.next) {
@@ -100,7 +105,9 @@ impl<'a, M: Mesh> Controller<'a, M> {
                     }
                     self.next = self.next.max(at + 1);
                 },
-                Some(heard) = self.calls.next() => self.on_reply(heard),
+                Some(heard) = self.calls.next() => if let Ok(heard) = heard {
+                    self.on_reply(heard);
+                },
                 _ = conditions.changed() => {}
                 () = tokio::time::sleep_until(again) => {}
             }
@@ -152,7 +159,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
             Some(**node) != host && nearby.is_takeover_overdue(now)
         };
         let broken = self.nodes.extract_if(.., |node, nearby| is_broken(&(node, nearby)));
-        broken.for_each(|(node, _)| self.mesh.avoid(node, "it did not start a daemon"));
+        broken.for_each(|(node, _)| self.mesh.avoid(node, Offence::NoStart));
     }
 
     /// Does something about what is missing. Returns why that is impossible now.
@@ -163,7 +170,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
         };
         let done = match need {
             Need::Stay { target } => {
-                self.mesh.avoid(target, "it did not take a daemon over");
+                self.mesh.avoid(target, Offence::NoTakeover);
                 operator::ask(self.mesh, self.name, DaemonCommand::Stay {}).await.map(Ok)
             }
             Need::Away { host } => match self.eligible_nodes(spec, Some(host)).await.first() {
@@ -177,7 +184,7 @@ impl<'a, M: Mesh> Controller<'a, M> {
             Need::Host { lost } => {
                 // A node that answers has only refused this daemon.
                 if let Some(node) = lost.filter(|node| !self.mesh.hears(*node)) {
-                    self.mesh.avoid(node, "it fell silent while it ran a daemon");
+                    self.mesh.avoid(node, Offence::Silent);
                 }
                 let eligible_nodes = self.eligible_nodes(spec, lost).await;
                 Ok(self.ask(eligible_nodes, Some(self.history.incarnation)).await)
@@ -247,10 +254,15 @@ impl<'a, M: Mesh> Controller<'a, M> {
         let is_standby = attend.is_standby;
         let attend = Assign { daemon: self.name.to_owned(), ..attend };
         let answer = self.mesh.attend(node, attend);
-        self.calls.push(Box::pin(async move {
+        let call: BoxFuture<'static, NodeReply> = Box::pin(async move {
             tokio::time::sleep(delay).await;
             (node, number, answer.await)
-        }));
+        });
+        let (call, cancel) = abortable(call);
+        self.calls.push(call);
+        if let Some(earlier) = self.cancels.insert(node, cancel) {
+            earlier.abort();
+        }
         let nearby =
             self.nodes.entry(node).or_insert_with(|| Assignee::new(is_standby, Instant::now()));
         nearby.call = number;

@@ -12,17 +12,20 @@ use tokio::time::{Instant as Clock, timeout};
 
 use crate::backoff::RestartDelay;
 use crate::host::{Host, HostFault, Local, Signal};
+use crate::limits::MAX_REPORTED_DAEMONS;
 use crate::operator::{abandon, hold_crashed, read_history};
 use crate::placement::AvoidList;
-use crate::protocol::Assignment;
+use crate::protocol::{Assignment, DaemonInfo};
 use crate::world::{Fault, World};
 
 /// Time between two checks of daemons that leave.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time for which a node keeps the state of a daemon ready after it was asked to.
 const STANDBY_TIME: Duration = Duration::from_secs(180);
+/// Time between two renewals of that, while the supervisor's call is open.
+const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest wait for a change of what a node does for a daemon.
-const CHANGE_TIME: Duration = Duration::from_secs(60);
+pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(6 * 3_600);
 /// The phase of a daemon that the node does nothing more for.
 const ENDED: &str = "ended";
 /// Time until a daemon is tried again that could not start for reasons outside of it.
@@ -92,13 +95,27 @@ impl<W: World> Hosts<W> {
     }
 
     /// Waits until the node does something else for a daemon than `known`, for [`CHANGE_TIME`] at most. Returns
-    /// what it does; nothing if it does nothing.
-    pub(crate) async fn changed(&self, name: &str, known: Option<&Assignment>) -> Option<Local> {
+    /// what it does; nothing if it does nothing. With `is_standby`, the node keeps the state ready meanwhile.
+    pub(crate) async fn changed(
+        &self,
+        name: &str,
+        known: Option<&Assignment>,
+        is_standby: bool,
+    ) -> Option<Local> {
         let mut local = lock(&self.slots).get(name)?.local.subscribe();
         let is_new =
             |local: &Local| known != Some(&Assignment::from(local)) || local.phase == ENDED;
-        if let Ok(changed) = timeout(CHANGE_TIME, local.wait_for(is_new)).await {
-            changed.ok()?;
+        let renew = async {
+            loop {
+                tokio::time::sleep(RENEW_INTERVAL).await;
+                self.ensure(name, None, true);
+            }
+        };
+        tokio::select! {
+            biased;
+            is_alive = async { local.wait_for(is_new).await.is_ok() } => is_alive.then_some(())?,
+            () = tokio::time::sleep(CHANGE_TIME) => {}
+            () = renew, if is_standby => {}
         }
         let local = local.borrow().clone();
         (local.phase != ENDED).then_some(local)
@@ -149,6 +166,13 @@ impl<W: World> Hosts<W> {
         let slots = lock(&self.slots);
         let running = slots.iter().filter(|(_, slot)| !slot.task.is_finished());
         running.map(|(name, slot)| (name.clone(), slot.local.borrow().clone())).collect()
+    }
+
+    /// The status of the daemons that sleep here, as far as it fits into one answer.
+    pub(crate) fn asleep(&self) -> Vec<DaemonInfo> {
+        let running = self.list().into_values().filter(|local| local.phase == "running");
+        let asleep = running.filter_map(|local| local.asleep.as_deref().cloned());
+        asleep.take(MAX_REPORTED_DAEMONS).collect()
     }
 
     /// What the node does for one daemon.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 use net_redex::Event;
+use net_types::NodeId;
 use tokio::time::timeout;
 
 use crate::history::History;
@@ -220,6 +221,16 @@ impl<L: Journal> Inputs<L> {
             let fault = reader.probe.check(&reader.log, reader.next, reader.ready.is_empty());
             first.or(fault.map(|fault| fault.of(&title(&reader.name)).to_string()))
         })
+    }
+
+    /// Whether all logs have confirmed that they have no further events.
+    pub(crate) fn are_at_end(&self) -> bool {
+        self.all.iter().all(|reader| reader.probe.is_at_end())
+    }
+
+    /// The live holders of each log.
+    pub(crate) fn live_holders(&self) -> Vec<Vec<NodeId>> {
+        self.all.iter().map(|reader| reader.log.live_holders()).collect()
     }
 
     /// Waits until there are events. Nothing is lost if the caller stops waiting.

@@ -132,6 +132,10 @@ impl Journal for Log {
         Self::is_replaced(self)
     }
 
+    fn live_holders(&self) -> Vec<NodeId> {
+        Self::live_holders(self)
+    }
+
     async fn append_at(&self, at: u64, events: Vec<Bytes>) -> Result<u64, Fault> {
         Ok(Self::append_at(self, at, events).await?.first)
     }

@@ -8,14 +8,15 @@ use net_reconcile::Reconciler;
 use net_types::lock;
 use tokio::time::Instant;
 
+use crate::hosts::CHANGE_TIME;
 use crate::node::NodeWorld;
-use crate::placement::{NodeReport, Nodes, ReportRequest};
+use crate::placement::{NodeReport, Nodes, Offence, ReportRequest};
 use crate::protocol::{Assign, Assignment, CONTROL, DaemonsResult, HOSTS, PING};
 use crate::supervisor::Mesh;
 use crate::world::Fault;
 
-/// Time for a node to say that it does something else for a daemon; it answers after a minute anyway.
-const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(70);
+/// Time for a node to say that it does something else for a daemon; it answers a little earlier anyway.
+const LONG_POLL_TIMEOUT: Duration = CHANGE_TIME.saturating_add(Duration::from_secs(60));
 
 impl Nodes for NodeWorld {
     fn runners(&self) -> Vec<(u64, Location)> {
@@ -24,6 +25,10 @@ impl Nodes for NodeWorld {
             .iter()
             .filter(|node| self.logs.is_shared_with(**node) && !self.node.is_silent(**node));
         live.filter_map(|node| Some((node.0, self.node.location_of(*node)?))).collect()
+    }
+
+    fn has_daemons(&self) -> bool {
+        self.logs.has_name_with_prefix("daemon/")
     }
 
     fn able_nodes(&self, program: &str, requires: &str) -> BTreeSet<u64> {
@@ -50,9 +55,9 @@ impl Nodes for NodeWorld {
         lock(&self.cpu).read()
     }
 
-    fn avoid(&self, node: u64, reason: &str) {
+    fn avoid(&self, node: u64, offence: Offence) {
         if let Some(hosts) = self.hosts.get() {
-            lock(&hosts.vitals).avoid(Instant::now(), node, reason);
+            lock(&hosts.vitals).avoid(Instant::now(), node, offence);
         }
     }
 

@@ -18,6 +18,11 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
+    /// Whether the last answer was that the reader has all events.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.answer == Some(Ok(false))
+    }
+
     /// Looks at a log whose reader has got the events before `next`, and has none ready if it `is_idle`.
     /// Returns why they do not arrive. Time must pass between two checks.
     pub(crate) fn check<L: Journal>(&mut self, log: &L, next: u64, is_idle: bool) -> Option<Fault> {

@@ -27,8 +27,8 @@ use crate::protocol::{
     Assign, Assignment, CONTROL, DaemonInfo, DaemonName, DaemonsError, DaemonsResult, Drain, HOSTS,
     Order, PING, Progress, SEEN, TAKES,
 };
-use crate::status::{list, show};
-use crate::supervisor::{Seen, Supervisor};
+use crate::status::{ASLEEP, list, show};
+use crate::supervisor::{Heartbeat, Seen, Supervisor};
 use crate::{Admission, Intent, Interventions, remote};
 
 /// Time for daemons to leave a node that stops.
@@ -41,8 +41,8 @@ pub struct DaemonHost {
     daemons: Daemons,
     served: Arc<Mutex<Vec<Served>>>,
     seen: Seen,
-    /// The supervisor and the balancer.
-    tasks: Mutex<Option<[Running; 2]>>,
+    /// The supervisor, its heartbeat and the balancer.
+    tasks: Mutex<Option<[Running; 3]>>,
 }
 
 impl Drop for DaemonHost {
@@ -94,8 +94,9 @@ impl DaemonHost {
         lock(&served).insert(0, control);
         let daemons = Daemons::through(node, node.node_id());
         let supervisor = world.reconciler.run(Supervisor::new(world.clone(), seen.clone()));
-        let tasks =
-            Mutex::new(Some([supervisor, world.reconciler.run(Balancer::new(world.clone()))]));
+        let heartbeat = world.reconciler.run(Heartbeat { mesh: world.clone(), seen: seen.clone() });
+        let balancer = world.reconciler.run(Balancer::new(world.clone()));
+        let tasks = Mutex::new(Some([supervisor, heartbeat, balancer]));
         Ok(Self { world, daemons, served, seen, tasks })
     }
 
@@ -202,7 +203,8 @@ fn for_hosts(world: &NodeWorld, seen: &Seen) -> Service {
         let hosts = world.hosts.get().ok_or_else(closed)?;
         hosts.ensure(&daemon, gone, is_standby).ok_or_else(closed)?;
         let ended = || DaemonsError::Unavailable("the node does nothing for it".to_owned());
-        let local = usable(hosts.changed(&daemon, known.as_ref()).await.ok_or_else(ended)?)?;
+        let local = hosts.changed(&daemon, known.as_ref(), is_standby).await;
+        let local = usable(local.ok_or_else(ended)?)?;
         Ok(Assignment::from(&local))
     });
     let service = on(service, world, ("report", of_hosts), async |world, _, request| {
@@ -226,6 +228,9 @@ fn for_hosts(world: &NodeWorld, seen: &Seen) -> Service {
     let service = on(service, world, (SEEN, of_hosts), move |_, _, daemon: String| {
         let seen = lock(&seen.daemons).get(&daemon).cloned();
         async move { Ok(seen) }
+    });
+    let service = on(service, world, (ASLEEP, of_hosts), async |world, _, (): ()| {
+        Ok(world.hosts.get().map(Hosts::asleep).unwrap_or_default())
     });
     on(service, world, ("doing", of_hosts), async |world, _, daemon: String| {
         Ok(world.hosts.get().and_then(|hosts| hosts.get(&daemon)).map(Progress::from))

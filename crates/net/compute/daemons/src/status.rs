@@ -1,5 +1,6 @@
 //! Builds the status of daemons for operators.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -12,6 +13,7 @@ use crate::history::History;
 use crate::journal;
 use crate::node::NodeWorld;
 use crate::operator::read_history;
+use crate::placement::Nodes;
 use crate::protocol::{DaemonInfo, DaemonsError, DaemonsResult, NewDaemon, Progress, SEEN};
 use crate::record::{Skip, Spec};
 use crate::world::{Fault, Journal, World};
@@ -20,6 +22,10 @@ use crate::world::{Fault, Journal, World};
 const PARALLEL_READS: usize = 16;
 /// Time for the inputs to tell where they end.
 const LAG_TIME: Duration = Duration::from_secs(2);
+
+/// The method that lists the sleeping daemons of a node, and the time for its answer.
+pub(crate) const ASLEEP: &str = "asleep";
+const ASLEEP_TIME: Duration = Duration::from_secs(1);
 
 /// What the history of a daemon says.
 pub(crate) fn info(name: &str, identity: String, spec: &Spec, history: &History) -> DaemonInfo {
@@ -165,9 +171,28 @@ fn unreadable(world: &NodeWorld, daemon: &str, reason: String) -> DaemonInfo {
     }
 }
 
+/// The daemons that sleep, as their hosts know them. Reading their histories and inputs would wake these logs.
+async fn asleep(world: &NodeWorld) -> BTreeMap<String, DaemonInfo> {
+    let asked = iter(world.runners()).map(|(node, _)| async move {
+        let answer = world.call_within::<_, Vec<DaemonInfo>>((node, ASLEEP), &(), ASLEEP_TIME);
+        answer.await.unwrap_or_default()
+    });
+    let answers: Vec<_> = asked.buffer_unordered(PARALLEL_READS).collect().await;
+    // Only the supervisor knows which standbys are ready.
+    let complete = answers.into_iter().flatten().filter(|it| it.settings.standbys == 0);
+    complete.map(|it| (it.name.clone(), it)).collect()
+}
+
 /// How all daemons are now.
 pub(crate) async fn list(world: &NodeWorld) -> Result<Vec<DaemonInfo>, Fault> {
-    let shown = iter(world.daemons().await?).map(|name| async move {
+    let names = world.daemons().await?;
+    // A few daemons are read sooner than all nodes are asked.
+    let asleep = if names.len() > PARALLEL_READS { asleep(world).await } else { BTreeMap::new() };
+    let asleep = &asleep;
+    let shown = iter(names).map(|name| async move {
+        if let Some(known) = asleep.get(&name) {
+            return Some(known.clone());
+        }
         match show(world, &name).await {
             Err(DaemonsError::NotFound(_)) => None,
             Err(error) => Some(unreadable(world, &name, error.to_string())),

@@ -4,13 +4,14 @@
 //! supervisor only asks nodes to start. If it wrongly suspects a host, the history decides which node is the
 //! host.
 //!
-//! Invariant: a healthy daemon costs one status reply per node and minute.
+//! Invariant: a healthy daemon costs no messages. One [`Heartbeat`] for each node stands for all its daemons.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use net_reconcile::Task;
 use net_types::lock;
 use tokio::task::JoinHandle;
@@ -22,6 +23,11 @@ use crate::world::Fault;
 
 /// Time until a history is read again that could not be.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Time between two pings of a node that runs supervised daemons. A session rests after a minute without use.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for the answer.
+const PING_TIME: Duration = Duration::from_secs(2);
 
 /// What a supervisor needs of the nodes.
 pub(crate) trait Mesh: Nodes {
@@ -89,6 +95,24 @@ impl<M: Mesh> Task for Supervisor<M> {
                 .or_insert_with(|| Watched(net_task::spawn(controller(mesh, name, seen))));
         }
         Duration::ZERO
+    }
+}
+
+/// Keeps the sessions with the hosts of the supervised daemons in use. On a session that rests, the death of a
+/// host would show seconds later.
+pub(crate) struct Heartbeat<M: Mesh> {
+    pub(crate) mesh: M,
+    pub(crate) seen: Seen,
+}
+
+impl<M: Mesh> Task for Heartbeat<M> {
+    async fn reconcile(&mut self) -> Duration {
+        let hosts: BTreeSet<u64> =
+            lock(&self.seen.daemons).values().filter_map(|daemon| daemon.host).collect();
+        let pings =
+            hosts.into_iter().map(|node| tokio::time::timeout(PING_TIME, self.mesh.ping(node)));
+        join_all(pings).await;
+        PING_INTERVAL
     }
 }
 

@@ -5,6 +5,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 use net_redex::Event;
+use net_types::NodeId;
 use thiserror::Error;
 
 use crate::program::Program;
@@ -59,6 +60,9 @@ pub(crate) trait Journal: Clone + Send + Sync + 'static {
 
     /// Whether this node knows that another log has the name now.
     fn is_replaced(&self) -> bool;
+
+    /// The nodes that keep the log and seem to be alive. Asks no other node.
+    fn live_holders(&self) -> Vec<NodeId>;
 
     /// Appends events if the log ends at `at`. Returns the number of the first event, which is higher after a
     /// recovery.

@@ -63,6 +63,14 @@ impl Log {
         self.logs.registry.as_ref().is_some_and(|it| it.names().is_taken(&self.name, &self.id))
     }
 
+    /// The nodes that keep the log and seem to be alive, as far as the own node knows. Asks no other node.
+    pub fn live_holders(&self) -> Vec<net_node::NodeId> {
+        let registry = self.logs.registry.as_ref();
+        let members = registry.and_then(|it| Some(it.names().by_id(&self.id)?.members.clone()));
+        let members = members.into_iter().flatten().map(net_node::NodeId);
+        members.filter(|it| self.logs.is_present(*it) && !self.logs.node.is_silent(*it)).collect()
+    }
+
     pub(crate) fn to_append(&self, id: AppendId, events: Vec<Bytes>) -> Append {
         let log = self.name.to_string();
         let log_id = self.id.to_string();

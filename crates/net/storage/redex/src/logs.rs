@@ -141,6 +141,12 @@ impl Logs {
         self.registry.as_ref()?.names().by_id(&id).map(|log| log.name.clone())
     }
 
+    /// Whether the name of some log begins with a prefix, as far as the own node knows. Asks no other node.
+    pub fn has_name_with_prefix(&self, prefix: &str) -> bool {
+        let registry = self.registry.as_ref();
+        registry.is_some_and(|it| it.names().all().any(|log| log.name.starts_with(prefix)))
+    }
+
     /// Whether a node stores logs together with this one, if it stores some.
     pub fn is_shared_with(&self, node: NodeId) -> bool {
         self.members.as_ref().is_none_or(|members| members().contains(&node))

@@ -13,6 +13,7 @@ mod gaps;
 mod process;
 mod replicas;
 mod save;
+mod sleep;
 mod standby;
 mod status;
 
@@ -28,6 +29,7 @@ pub(crate) use self::bind::{bound, writes};
 pub(crate) use self::emit::append_id;
 use self::gaps::Missing;
 use self::save::Saving;
+use self::sleep::Idle;
 pub(crate) use self::status::Local;
 use crate::chain::Chain;
 use crate::history::History;
@@ -134,6 +136,7 @@ pub(crate) struct Host<W: World> {
     /// Whether a log takes nothing, which the program knows.
     is_blocked: bool,
     looked_at: Instant,
+    idle: Idle,
     signal: watch::Receiver<Signal>,
     local: Arc<watch::Sender<Local>>,
 }
@@ -187,6 +190,7 @@ impl<W: World> Host<W> {
             placed: None,
             is_blocked: false,
             looked_at: Instant::now(),
+            idle: Idle::new(),
             world,
             chain,
             history,
@@ -202,7 +206,10 @@ impl<W: World> Host<W> {
 
     /// Waits beside the host of the daemon, and then is its host, until another one is or it ends.
     pub(crate) async fn run(&mut self) -> Result<Ended, HostFault> {
-        self.count(|local| local.hosting = None);
+        self.count(|local| {
+            local.hosting = None;
+            local.asleep = None;
+        });
         self.show("standby", None);
         if !self.stand_by().await? {
             return Ok(self.ended());
@@ -266,6 +273,7 @@ impl<W: World> Host<W> {
     /// Takes note of events of the history. Fails if a recovery has lost records of this host. The tail cannot
     /// tell, since the host notes its own records before the tail has them.
     fn note(&mut self, events: Events) -> Result<(), Fault> {
+        self.wake();
         for event in events {
             if event.follows < self.next && self.next < event.seq {
                 return Err(Fault::Lost);
@@ -343,7 +351,7 @@ impl<W: World> Host<W> {
         .await
     }
 
-    /// Asks the program now and then how it is.
+    /// Asks the program now and then how it is, unless the daemon sleeps.
     async fn check_health(&mut self) -> Result<(), HostFault> {
         if self.looked_at.elapsed() < HEALTH_CHECK_INTERVAL {
             return Ok(());
@@ -352,6 +360,9 @@ impl<W: World> Host<W> {
         if self.output.as_ref().is_some_and(Journal::is_replaced) {
             // The next start stops the daemon with the reason.
             return Err(HostFault::Astray);
+        }
+        if self.update_sleep() {
+            return Ok(());
         }
         let read_error = match self.history.group.held {
             Some(_) => {

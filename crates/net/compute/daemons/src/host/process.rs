@@ -127,16 +127,18 @@ impl<W: World> Host<W> {
                 .saturating_sub(self.saved_at.elapsed())
                 .clamp(LEAST_WAIT, HEALTH_CHECK_INTERVAL),
         };
-        tokio::select! {
+        let ready = tokio::select! {
             biased;
             events = self.tail.next() => { let events = events?; self.note(events)?; return Ok(()); }
-            _ = self.signal.changed() => return Ok(()),
-            ready = self.inputs.wait() => if let Err(fault) = ready {
-                // Events of a log that was removed cannot be repeated.
-                self.save_now(None).await?;
-                return Err(fault.into());
-            },
+            _ = self.signal.changed() => { self.wake(); return Ok(()); }
+            ready = self.inputs.wait() => ready,
             () = tokio::time::sleep(wait) => return Ok(()),
+        };
+        self.wake();
+        if let Err(fault) = ready {
+            // Events of a log that was removed cannot be repeated.
+            self.save_now(None).await?;
+            return Err(fault.into());
         }
         if self.pass_gaps().await? {
             return Ok(());

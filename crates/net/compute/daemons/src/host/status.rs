@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::protocol::DaemonInfo;
 use crate::record::Spec;
 
 /// Seconds after which earlier work counts about a third.
@@ -34,6 +35,8 @@ pub(crate) struct Local {
     /// Since when this node is the host, and what is wanted of the daemon.
     pub(crate) hosting: Option<(Instant, Arc<Spec>)>,
     pub(crate) busy: BusyTime,
+    /// The status of the daemon while it sleeps.
+    pub(crate) asleep: Option<Arc<DaemonInfo>>,
 }
 
 /// The time that a program has worked lately, as an exponential moving average.

@@ -8,20 +8,23 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::iter;
+use net_node::limits::MAX_FULLY_POLLED_NODES;
+use net_placement::Topology;
 use net_reconcile::Task;
 use net_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::avoid_list::SLOW_ROUND_TRIP;
 use super::report::DaemonReport;
 use super::score::{Proposal, Subject, Survey};
 use super::survey::{MAX_ASKED, REPORT_TIME, survey, topology};
-use super::{Nodes, ReportRequest};
+use super::{Nodes, Offence, ReportRequest};
 use crate::limits::MAX_LANDMARKS;
 use crate::operator::{ask, read_history};
 use crate::record::DaemonCommand;
 use crate::world::Fault;
 
-/// Time between two surveys, and the same while the mesh has no daemons.
+/// Time between two surveys, and the same while no daemon runs.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 /// Time between two moves, and between two checks of a move.
 const MOVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,6 +42,8 @@ pub(crate) struct Balancer<N> {
     blocked_since: Option<Instant>,
     /// Daemons whose move has failed, and when they may try again. One move at a time bounds their number.
     failed: BTreeMap<String, Instant>,
+    /// Whether some node was slow or late in the last survey.
+    suspects_slowness: bool,
 }
 
 fn daemons(survey: &Survey) -> impl Iterator<Item = (u64, &DaemonReport)> {
@@ -47,7 +52,22 @@ fn daemons(survey: &Survey) -> impl Iterator<Item = (u64, &DaemonReport)> {
 
 impl<N: Nodes> Balancer<N> {
     pub(crate) fn new(nodes: N) -> Self {
-        Self { nodes, blocked_since: None, failed: BTreeMap::new() }
+        Self { nodes, blocked_since: None, failed: BTreeMap::new(), suspects_slowness: false }
+    }
+
+    /// Asks all nodes for their reports. In a large mesh, they ping the landmarks only while some node seems
+    /// slow: the pings would keep many sessions of each node from resting.
+    async fn survey(&mut self, topology: Topology) -> Survey {
+        let is_small = topology.nodes.len() <= MAX_FULLY_POLLED_NODES;
+        let count = if is_small || self.suspects_slowness { MAX_LANDMARKS } else { 0 };
+        let landmarks = topology.complete(b"landmarks", &[], count);
+        let landmarks = landmarks.into_iter().map(|it| it.0).collect();
+        let request = ReportRequest { group: None, landmarks };
+        let begun = Instant::now();
+        let survey = survey(&self.nodes, topology, &request, REPORT_TIME).await;
+        self.suspects_slowness =
+            begun.elapsed() > SLOW_ROUND_TRIP || survey.reports.values().any(|it| it.is_slow);
+        survey
     }
 
     /// Whether another move is under way. A move that hangs blocks the others only for a while.
@@ -130,7 +150,7 @@ impl<N: Nodes> Balancer<N> {
                     break "the move was given up".to_owned();
                 }
                 Ok(_) if Instant::now() >= end => {
-                    nodes.avoid(to, "it did not take a daemon over");
+                    nodes.avoid(to, Offence::NoTakeover);
                     ask(nodes, name, DaemonCommand::Stay {}).await?;
                     break format!("{} did not take it over", NodeId(to));
                 }
@@ -149,17 +169,11 @@ impl<N: Nodes> Task for Balancer<N> {
         let topology = topology(&self.nodes);
         if topology.nodes.keys().next() != Some(&NodeId(self.nodes.own()))
             || topology.nodes.len() < 2
+            || !self.nodes.has_daemons()
         {
             return INTERVAL.0;
         }
-        let landmarks = topology
-            .complete(b"landmarks", &[], MAX_LANDMARKS)
-            .into_iter()
-            .map(|it| it.0)
-            .collect();
-        let survey =
-            survey(&self.nodes, topology, &ReportRequest { group: None, landmarks }, REPORT_TIME)
-                .await;
+        let survey = self.survey(topology).await;
         let now = Instant::now();
         self.failed.retain(|_, until| *until > now);
         if daemons(&survey).next().is_none() {

@@ -14,8 +14,8 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use avoid_list::AvoidList;
 pub use avoid_list::Avoided;
+pub(crate) use avoid_list::{AvoidList, Offence};
 pub(crate) use balancer::Balancer;
 pub(crate) use cpu::CpuMeter;
 pub(crate) use report::{NodeReport, ReportRequest, report};

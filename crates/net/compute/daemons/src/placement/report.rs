@@ -113,6 +113,17 @@ async fn is_slow(nodes: &impl Nodes, landmarks: &[u64]) -> bool {
     2 * quick.iter().filter(|is_quick| **is_quick).count() < quick.len()
 }
 
+/// Shortens the avoidance of the nodes that fell silent and answer again.
+async fn note_returns<N: Nodes>(nodes: &N, hosts: &Hosts<N>) {
+    let silent = lock(&hosts.vitals).silent(Instant::now());
+    let check = |node: u64| async move {
+        if is_quick(nodes, node).await {
+            lock(&hosts.vitals).note_return(Instant::now(), node);
+        }
+    };
+    join_all(silent.into_iter().map(check)).await;
+}
+
 /// The report of this node.
 pub(crate) async fn report<N: Nodes>(
     nodes: &N,
@@ -122,6 +133,10 @@ pub(crate) async fn report<N: Nodes>(
     if !request.landmarks.is_empty() && lock(&hosts.vitals).begin_probe(Instant::now()) {
         let is_slow = is_slow(nodes, &request.landmarks).await;
         lock(&hosts.vitals).end_probe(Instant::now(), nodes.own(), is_slow);
+    }
+    // Only the balancer asks for all daemons. Other callers wait for a host, and have no time for pings.
+    if request.group.is_none() {
+        note_returns(nodes, hosts).await;
     }
     let now = Instant::now();
     let (cores, foreign_cpu) = nodes.cpu();

@@ -62,10 +62,31 @@ impl NodeScore {
         f64::from(self.daemons) + self.cpu_points + self.distance_points
     }
 
-    /// The facts that count before points.
-    fn class(&self) -> (bool, bool, bool, [usize; 3]) {
-        (!self.is_able || self.is_closed, !self.has_answered, self.avoided.is_some(), self.siblings)
+    /// Whether the node takes the daemon now, or will within a minute.
+    fn has_share(&self) -> bool {
+        let is_open = self.is_able && !self.is_closed && self.has_answered;
+        is_open && self.avoided.as_ref().is_none_or(|it| it.was_silent)
     }
+
+    /// The facts that count before points. A node that is back counts as avoided only while `others_have_space`.
+    fn class(&self, others_have_space: bool) -> (bool, bool, bool, [usize; 3]) {
+        let is_avoided =
+            self.avoided.as_ref().is_some_and(|it| others_have_space || !it.was_silent);
+        (!self.is_able || self.is_closed, !self.has_answered, is_avoided, self.siblings)
+    }
+}
+
+/// The daemons that each node would have if they were spread evenly, the scored daemon included.
+fn share(scores: &[NodeScore]) -> u32 {
+    let sharing = || scores.iter().filter(|it| it.has_share());
+    let daemons = sharing().fold(1, |sum: u32, it| sum.saturating_add(it.daemons));
+    daemons.div_ceil(sharing().count().max(1) as u32)
+}
+
+/// Whether a node that is not avoided has fewer daemons than its share.
+fn has_space(scores: &[NodeScore]) -> bool {
+    let share = share(scores);
+    scores.iter().any(|it| it.has_share() && it.avoided.is_none() && it.daemons < share)
 }
 
 /// A daemon that looks for a host.
@@ -105,7 +126,8 @@ impl Survey {
             }
         }
         let mut avoided: Vec<_> = reports.values().flat_map(|it| it.avoided.clone()).collect();
-        avoided.sort_by_key(|it| it.left_ms);
+        // Of several entries for a node, the last one counts.
+        avoided.sort_by_key(|it| (!it.was_silent, it.left_ms));
         Self {
             topology,
             reports,
@@ -155,7 +177,10 @@ impl Survey {
             });
         }
         award_points(&mut scores);
-        scores.sort_by(|a, b| a.class().cmp(&b.class()).then(a.points().total_cmp(&b.points())));
+        let has_space = has_space(&scores);
+        scores.sort_by(|a, b| {
+            a.class(has_space).cmp(&b.class(has_space)).then(a.points().total_cmp(&b.points()))
+        });
         scores
     }
 
@@ -180,8 +205,9 @@ impl Survey {
         let is_remote = |node| !subject.holders.iter().any(|holders| holders.contains(&node));
         let points =
             |it: &NodeScore| it.points() + lots[&it.node] + 0.3 * f64::from(is_remote(it.node));
+        let has_space = has_space(&scores);
         let order = |a: &NodeScore, b: &NodeScore| {
-            a.class().cmp(&b.class()).then(points(a).total_cmp(&points(b)))
+            a.class(has_space).cmp(&b.class(has_space)).then(points(a).total_cmp(&points(b)))
         };
         scores.sort_by(order);
         // Replicas look for hosts at the same time, so each leaves the better nodes to those before it.
@@ -236,7 +262,13 @@ impl Survey {
         if is_slow(host) {
             return propose(there, format!("{from} is slow"), f64::MAX / 2.0);
         }
-        let (reason, gain) = compare(here, there).ok_or_else(|| {
+        // A daemon rests after a move. So it waits for a node that is about to open, if the others are full.
+        let opens_soon = |it: &NodeScore| {
+            let is_waiting = it.node != host && (it.is_new || it.avoided.is_some());
+            is_waiting && it.has_share() && it.points() < there.points()
+        };
+        let waits = there.daemons >= share(&scores) && scores.iter().any(opens_soon);
+        let (reason, gain) = compare(here, there).filter(|_| !waits).ok_or_else(|| {
             if scores.iter().filter(is_open).any(|it| compare(here, it).is_some()) {
                 "a better node has only just started, or is avoided"
             } else {

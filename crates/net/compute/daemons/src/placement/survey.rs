@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::report::Needs;
 use super::score::{Subject, Survey};
-use super::{NodeReport, NodeScore, ReportRequest};
+use super::{NodeReport, NodeScore, Offence, ReportRequest};
 use crate::group::group_of;
 use crate::history::History;
 use crate::record::Spec;
@@ -31,6 +31,9 @@ pub(super) const MAX_ASKED: usize = 64;
 pub(crate) trait Nodes: World {
     /// The nodes that take any daemons and are not silent.
     fn runners(&self) -> Vec<(u64, Location)>;
+
+    /// Whether the mesh has daemons, as far as that is known without asking.
+    fn has_daemons(&self) -> bool;
 
     /// The nodes that have a program and meet a requirement.
     fn able_nodes(&self, program: &str, requires: &str) -> BTreeSet<u64>;
@@ -55,7 +58,7 @@ pub(crate) trait Nodes: World {
     fn cpu(&self) -> (u32, Option<f64>);
 
     /// Adds a node to this node's avoid list.
-    fn avoid(&self, node: u64, reason: &str);
+    fn avoid(&self, node: u64, offence: Offence);
 
     /// What operators want, and where actions are noted.
     fn reconciler(&self) -> &Reconciler;

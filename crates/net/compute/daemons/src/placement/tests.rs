@@ -46,6 +46,10 @@ impl Case {
         self.node(node).daemons.push(daemon);
     }
 
+    fn avoid(&mut self, node: u64, was_silent: bool) {
+        self.node(1).avoided.push(Avoided { node, reason: String::new(), left_ms: 1, was_silent });
+    }
+
     fn cordon(&mut self, node: u64) {
         self.topology.nodes.get_mut(&NodeId(node)).unwrap().standing = Standing::Closed;
     }
@@ -108,7 +112,7 @@ fn each_objection_keeps_a_daemon_from_an_empty_node() {
         |case| case.node(2).is_new = true,
         |case| case.eligible = [0].into(),
         |case| drop(case.reports.remove(&2)),
-        |case| case.node(1).avoided = vec![Avoided { node: 2, reason: String::new(), left_ms: 1 }],
+        |case| case.avoid(2, true),
         |case| case.node(0).daemons[0].is_pinned = true,
         |case| case.node(0).daemons[0].rest_secs = 1,
         |case| case.run(3, "d/1"),
@@ -120,6 +124,36 @@ fn each_objection_keeps_a_daemon_from_an_empty_node() {
         };
         assert_eq!(verdict(change), None, "case {at}");
     }
+}
+
+#[test]
+fn a_node_that_is_back_takes_a_daemon_once_the_others_have_their_share() {
+    let first = |count: u32, was_silent: bool| {
+        let mut case = Case::new();
+        case.node(2).count = count;
+        case.avoid(2, was_silent);
+        let subject =
+            Subject { name: "e", host: None, eligible: &case.eligible, holders: Vec::new() };
+        Survey::new(case.topology, case.reports).candidates(&subject)[0]
+    };
+    assert_eq!(first(0, true), 2);
+    assert_ne!(first(3, true), 2);
+    assert_ne!(first(0, false), 2, "it may be unable to run daemons");
+}
+
+#[test]
+fn no_node_gets_more_than_its_share_while_others_are_about_to_open() {
+    let target = |count: u32| {
+        let change = |case: &mut Case| {
+            for (node, count) in [(0, 12 - count), (1, count), (2, 0), (3, 0)] {
+                case.node(node).count = count;
+            }
+            case.node(2).is_new = true;
+            case.avoid(3, true);
+        };
+        verdict(change).map(|(to, _)| to)
+    };
+    assert_eq!([2, 3].map(target), [Some(1), None]);
 }
 
 #[test]

@@ -105,6 +105,38 @@ async fn run(count: u64, daemons: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn daemons_do_not_pile_up_while_nodes_stall_and_spread_again_afterwards() {
+    let shared = Shared::new(5);
+    shared.is_calm.store(true, Ordering::Relaxed);
+    let mut nodes: Vec<Node> = (0..4).map(|own| start(&shared, own)).collect();
+    let names: Vec<_> = (0..12).map(|number| format!("d{number}")).collect();
+    for name in &names {
+        create_with(&shared, name, &[format!("{name}/in")], format!("{name}/out")).await;
+    }
+    let mut fleet = Fleet { shared: shared.clone(), names, events: BTreeMap::new() };
+    fleet.work(600).await;
+    fleet.assert_even(0..4).await;
+
+    kill(&shared, 1, &mut nodes[1]);
+    fleet.work(8).await;
+    nodes[1] = start(&shared, 1);
+    for stalled in [2, 3] {
+        lock(&shared.cut).insert(stalled);
+        fleet.work(8).await;
+        lock(&shared.cut).clear();
+    }
+    let loads = fleet.loads().await;
+    assert!(loads.values().all(|load| *load <= 8), "{loads:?}");
+    fleet.work(90).await;
+    fleet.assert_even(0..4).await;
+    for (name, events) in &fleet.events {
+        assert_eq!(shared.events(&format!("{name}/out")).len(), *events, "{name}");
+    }
+    drop(nodes);
+    lock(&shared.nodes).clear();
+}
+
+#[tokio::test(start_paused = true)]
 async fn five_nodes_even_their_load() {
     run(5, 20).await;
 }

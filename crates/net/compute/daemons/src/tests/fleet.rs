@@ -78,7 +78,7 @@ async fn five_hundred_daemons_settle_on_fifty_nodes_and_then_nothing_happens() {
     assert_eq!(settle(&shared, DAEMONS).await, before, "a daemon has moved");
     assert_eq!(shared.reconciler.actions().last(), actions.last(), "a node did something");
     let calls = shared.calls.load(Ordering::Relaxed) - calls;
-    assert!(calls <= 11 * DAEMONS as u64, "{calls} calls in ten quiet minutes");
+    assert!(calls == 0, "{calls} calls in ten quiet minutes");
     let mut loads = BTreeMap::<u64, usize>::new();
     before.values().flatten().for_each(|node| *loads.entry(*node).or_default() += 1);
     let most = loads.values().max().copied().unwrap_or(0);

@@ -149,6 +149,8 @@ async fn a_standby_takes_over_and_another_one_is_found() {
             nodes[host as usize] = start(&shared, host);
         }
         settled().await;
+        // A new standby may be ready before the new host has handled the last event.
+        tokio::time::sleep(Duration::from_secs(5)).await;
         assert!((0..5).all(|event| handled(&shared).get(&event) == Some(&1)), "seed {seed}");
         drop(nodes);
         lock(&shared.nodes).clear();

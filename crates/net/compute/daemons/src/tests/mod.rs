@@ -12,3 +12,4 @@ mod logs;
 mod messages;
 mod nodes;
 mod sim;
+mod sleep;

@@ -9,7 +9,7 @@ use net_types::lock;
 use tokio::time::{Instant, sleep};
 
 use super::sim::SimWorld;
-use crate::placement::{NodeReport, Nodes, ReportRequest, report};
+use crate::placement::{NodeReport, Nodes, Offence, ReportRequest, report};
 
 pub(super) fn zone(node: u64) -> u64 {
     node % 5
@@ -19,6 +19,10 @@ impl Nodes for SimWorld {
     fn runners(&self) -> Vec<(u64, Location)> {
         let location = |node| Location { zone: Some(zone(node).to_string()), machine: None };
         self.able_nodes("", "").into_iter().map(|node| (node, location(node))).collect()
+    }
+
+    fn has_daemons(&self) -> bool {
+        true
     }
 
     fn able_nodes(&self, _: &str, _: &str) -> BTreeSet<u64> {
@@ -54,9 +58,9 @@ impl Nodes for SimWorld {
         (4, Some(self.shared.below(45) as f64))
     }
 
-    fn avoid(&self, node: u64, reason: &str) {
+    fn avoid(&self, node: u64, offence: Offence) {
         if let Some(hosts) = self.heard(self.own) {
-            lock(&hosts.vitals).avoid(Instant::now(), node, reason);
+            lock(&hosts.vitals).avoid(Instant::now(), node, offence);
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net_reconcile::Reconciler;
 use net_redex::Event;
-use net_types::{UnixMillis, lock};
+use net_types::{NodeId, UnixMillis, lock};
 use tokio::sync::Notify;
 
 use crate::hosts::Hosts;
@@ -77,6 +77,8 @@ pub(super) struct Shared {
     /// What all nodes did for daemons, and how often they called each other.
     pub(super) reconciler: Reconciler,
     pub(super) calls: AtomicU64,
+    /// Appends and questions to the leaders of logs.
+    pub(super) log_requests: AtomicU64,
     /// Whether nodes believe nothing that is wrong, and calls do not fail.
     pub(super) is_calm: AtomicBool,
     /// Whether the quota of the daemons' team has no space for states.
@@ -97,6 +99,7 @@ impl Shared {
             slow_zone: Mutex::default(),
             reconciler: Reconciler::default(),
             calls: AtomicU64::new(0),
+            log_requests: AtomicU64::new(0),
             is_calm: AtomicBool::new(false),
         })
     }
@@ -231,8 +234,13 @@ impl SimLog {
         if id_of(&self.name, log.life) == self.id { act(log) } else { Err(Fault::Missing) }
     }
 
+    async fn request(&self) -> Result<(), Fault> {
+        self.world.shared.log_requests.fetch_add(1, Ordering::Relaxed);
+        self.world.reach().await
+    }
+
     async fn put(&self, id: Option<[u8; 16]>, at: u64, events: Vec<Bytes>) -> Result<u64, Fault> {
-        self.world.reach().await?;
+        self.request().await?;
         let first = self.with(|log| {
             if let Some(first) = id.and_then(|id| log.done.get(&id)) {
                 return Ok(*first);
@@ -266,18 +274,23 @@ impl Journal for SimLog {
         self.with(|_| Ok(())) == Err(Fault::Missing)
     }
 
+    fn live_holders(&self) -> Vec<NodeId> {
+        let is_down = lock(&self.world.shared.faults).contains_key(&self.name);
+        if is_down { Vec::new() } else { vec![NodeId(0)] }
+    }
+
     async fn append_at(&self, at: u64, events: Vec<Bytes>) -> Result<u64, Fault> {
         self.put(None, at, events).await
     }
 
     async fn append(&self, event: Bytes) -> Result<(), Fault> {
-        self.world.reach().await?;
+        self.request().await?;
         self.world.shared.append(&self.name, event);
         self.world.reach().await
     }
 
     async fn end(&self) -> Result<u64, Fault> {
-        self.world.reach().await?;
+        self.request().await?;
         self.with(|log| Ok(log.end))
     }
 
@@ -530,7 +543,7 @@ impl Mesh for SimWorld {
             let Assign { daemon, gone, is_standby, known } = attend;
             let closed = || Fault::Passing("closed".to_owned());
             hosts.ensure(&daemon, gone, is_standby).ok_or_else(closed)?;
-            let changed = hosts.changed(&daemon, known.as_ref());
+            let changed = hosts.changed(&daemon, known.as_ref(), is_standby);
             let local = tokio::select! {
                 local = changed => local.ok_or_else(closed)?,
                 () = world.silence(node, &hosts) => return Err(silent()),

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - A node polls at most [`MAX_SURVEYED_NODES`] other nodes per interval.
-//! - A question carries the sender's own load. So in a large mesh, a node asks again only when that has changed.
+//! - A question carries the sender's own load. So in a large mesh, a node asks again only after a change.
 //! - A node takes part in one optional move at a time, however many leaders ask.
 
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Lets the members of a quiet log sleep: they send nothing and have no timers.
 //!
 //! The leader offers sleep once all reachable members have the whole log, and sleeps once they all have
-//! accepted. From then on, the heartbeats between the nodes stand for those of the log. CockroachDB calls such a
-//! log a quiescent range.
+//! accepted. From then on, the heartbeats between the nodes stand for those of the log. CockroachDB calls such
+//! a log a quiescent range.
 //!
 //! A sleeping member may still have a timeout, for example after its leader's node has died. No client waits
 //! for that work, so the caller may delay the tick. [`Replica::wake`] is for work that a client waits for.

@@ -1,9 +1,10 @@
-//! A server of its own for each test: on a free port, with a temporary folder, killed at the end.
+//! A server of its own for each test: at an address of its own, with a temporary folder, killed at the end.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use tempfile::TempDir;
 
@@ -19,7 +20,7 @@ pub(crate) struct Server {
     kind: Kind,
     program: PathBuf,
     folder: TempDir,
-    port: u16,
+    addr: SocketAddr,
     child: Child,
 }
 
@@ -28,11 +29,9 @@ impl Server {
     pub(crate) fn start(kind: Kind) -> Self {
         let program = find(kind);
         let folder = tempfile::tempdir().unwrap();
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = free.local_addr().unwrap().port();
-        drop(free);
-        let child = run(kind, &program, &folder, port);
-        Self { kind, program, folder, port, child }
+        let addr = own_address();
+        let child = run(kind, &program, &folder, addr);
+        Self { kind, program, folder, addr, child }
     }
 
     pub(crate) fn address(&self) -> String {
@@ -40,7 +39,7 @@ impl Server {
             Kind::Nats => "nats",
             Kind::Redis => "redis",
         };
-        format!("{scheme}://127.0.0.1:{}", self.port)
+        format!("{scheme}://{}", self.addr)
     }
 
     /// Ends the process without a warning.
@@ -71,7 +70,7 @@ impl Server {
 
     /// Starts it again, with what its disk has.
     pub(crate) fn restart(&mut self) {
-        self.child = run(self.kind, &self.program, &self.folder, self.port);
+        self.child = run(self.kind, &self.program, &self.folder, self.addr);
     }
 
     /// Removes what its disk has.
@@ -91,6 +90,15 @@ impl Drop for Server {
     }
 }
 
+/// An address that nothing else uses, also while the server is down. A port that the system hands out could go
+/// to another test's server or connection before the server binds it.
+fn own_address() -> SocketAddr {
+    static NEXT: AtomicU8 = AtomicU8::new(1);
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let host = Ipv4Addr::new(127, high | 0x80, low, NEXT.fetch_add(1, Ordering::Relaxed));
+    SocketAddr::from((host, 14_222))
+}
+
 /// The program, where `tests/servers` installs it.
 fn find(kind: Kind) -> PathBuf {
     match kind {
@@ -100,16 +108,17 @@ fn find(kind: Kind) -> PathBuf {
 }
 
 /// Starts the program and waits for the line that says that it is ready.
-fn run(kind: Kind, program: &PathBuf, folder: &TempDir, port: u16) -> Child {
+fn run(kind: Kind, program: &PathBuf, folder: &TempDir, addr: SocketAddr) -> Child {
     let mut command = Command::new(program);
-    let port = port.to_string();
+    let host = addr.ip().to_string();
+    let port = addr.port().to_string();
     let ready = match kind {
         Kind::Nats => {
-            command.args(["-a", "127.0.0.1", "-p", &port, "-js", "-sd"]).arg(folder.path());
+            command.args(["-a", &host, "-p", &port, "-js", "-sd"]).arg(folder.path());
             "Server is ready"
         }
         Kind::Redis => {
-            command.args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--dir"]);
+            command.args(["--bind", &host, "--port", &port, "--save", "", "--dir"]);
             command.arg(folder.path()).args(["--appendonly", "yes", "--appendfsync", "always"]);
             "Ready to accept connections"
         }

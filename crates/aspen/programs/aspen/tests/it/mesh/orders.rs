@@ -80,9 +80,17 @@ fn replicas_leave_a_node_and_only_force_makes_them_fewer() {
     assert_eq!(code(folder, "--node 0 admin drop-replicas none --yes"), 3);
     let fourth = Running::start(folder, "3", Some(first));
     until(folder, &["--node", "0", "blob", "status"], |all| all.as_array().unwrap().len() == 4);
+    // The others name a leader that has left until they have elected the next one.
+    let wait_until_gone = |node: &Running| {
+        until(folder, &["--node", "0", "log", "show", "clicks"], |log| {
+            !log.to_string().contains(&node.node)
+        });
+    };
     ask(folder, "--node 0 admin drop-replicas --yes");
+    wait_until_gone(first);
     assert!(!has(first) && has(second) && has(&fourth));
     ask(folder, &format!("--node 0 admin force-evict-replica clicks --from {} --yes", second.node));
+    wait_until_gone(second);
     assert!(!has(first) && !has(second));
     ask(folder, "--node 0 log append clicks 3");
     assert_eq!(totals(folder, &["--node", "0"], "clicks", 3), [1, 2, 3]);

@@ -1,4 +1,4 @@
-//! Keeps the number of sessions small: chooses the neighbours that a node keeps, and closes other idle sessions.
+//! Keeps the number of sessions small: chooses the neighbours to keep, and closes other idle sessions.
 //!
 //! A node names the neighbours that it keeps in its presence. Other sessions come and go with the node's work,
 //! and the mesh hears nothing of them.

@@ -299,7 +299,7 @@ impl Cx<'_> {
     }
 
     /// When the session with a peer last carried data, or was seen to be needed; see
-    /// [`NEED_CHECK_INTERVAL`](crate::limits::NEED_CHECK_INTERVAL). `None` if there is none, or it may not rest.
+    /// [`NEED_CHECK_INTERVAL`](crate::limits::NEED_CHECK_INTERVAL). `None` without a session that may rest.
     pub fn idle_since(&self, peer: NodeId) -> Option<Instant> {
         self.endpoint.idle_since(peer)
     }

@@ -68,7 +68,7 @@ impl NodeScore {
         is_open && self.avoided.as_ref().is_none_or(|it| it.was_silent)
     }
 
-    /// The facts that count before points. A node that is back counts as avoided only while `others_have_space`.
+    /// The facts that count before points. A node that is back is avoided only while `others_have_space`.
     fn class(&self, others_have_space: bool) -> (bool, bool, bool, [usize; 3]) {
         let is_avoided =
             self.avoided.as_ref().is_some_and(|it| others_have_space || !it.was_silent);

@@ -27,6 +27,7 @@ pub(crate) enum Run {
 }
 
 pub(crate) const GROUPS: &[(&str, &[Measurement])] = &[
+    ("scale", cluster::SCALE),
     ("store", cluster::STORE),
     ("coordination", cluster::COORDINATION),
     ("apis", cluster::APIS),

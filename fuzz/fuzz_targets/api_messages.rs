@@ -31,6 +31,7 @@ fuzz_target!(|input: &[u8]| {
     lease::each_request(&mut check);
     cluster::each_request(&mut check);
     status::each_request(&mut check);
+    aspen_api::agents::each_request(&mut check);
     aspen_coordination::each_request(&mut check);
     aspen_secrets::each_request(&mut check);
     aspen_identity::each_request(&mut check);

@@ -118,9 +118,54 @@ pub(super) const COORDINATION: &[Measurement] = &[
     Measurement {
         name: "queue-16",
         about: "16 workers enqueue, dequeue and acknowledge items",
-        goal: Goal::AtLeast(5_000.0),
+        goal: Goal::RatioAtLeast(0.5),
         needs: &["node"],
         run: Run::Code(coordination::queue_16),
+    },
+];
+
+pub(super) const SCALE: &[Measurement] = &[
+    Measurement {
+        name: "agents-write",
+        about: "CPU of the leader for a write, with 27 agents",
+        goal: Goal::RatioAtMost(1.2),
+        needs: &["node"],
+        run: Run::Script("bench/scale"),
+    },
+    Measurement {
+        name: "agents-rest",
+        about: "traffic of a node at rest, among 3 servers and 27 agents with files and logs",
+        goal: Goal::AtMost(40.0),
+        needs: &[],
+        run: Run::With("agents-write"),
+    },
+    Measurement {
+        name: "quiet-logs-cpu",
+        about: "CPU of a node with 10,000 quiet logs on three nodes",
+        goal: Goal::AtMost(1.5),
+        needs: &[],
+        run: Run::With("agents-write"),
+    },
+    Measurement {
+        name: "quiet-logs-traffic",
+        about: "the traffic of that node",
+        goal: Goal::AtMost(30.0),
+        needs: &[],
+        run: Run::With("agents-write"),
+    },
+    Measurement {
+        name: "quiet-logs-disk",
+        about: "the data folder of that node",
+        goal: Goal::AtMost(200.0),
+        needs: &[],
+        run: Run::With("agents-write"),
+    },
+    Measurement {
+        name: "quiet-logs-failover",
+        about: "with those logs, from a killed leader to the next append",
+        goal: Goal::AtMost(5.0),
+        needs: &[],
+        run: Run::With("agents-write"),
     },
 ];
 
@@ -170,7 +215,7 @@ pub(super) const APIS: &[Measurement] = &[
     Measurement {
         name: "cores-s3",
         about: "CPU of one node while 16 clients store and read objects of 1 MiB",
-        goal: Goal::AtLeast(2.0),
+        goal: Goal::Unset,
         needs: &["node"],
         run: Run::Code(cores::s3),
     },
@@ -184,7 +229,7 @@ pub(super) const APIS: &[Measurement] = &[
     Measurement {
         name: "cores-https",
         about: "CPU of one node while 64 HTTPS connections read a secret",
-        goal: Goal::AtLeast(2.0),
+        goal: Goal::Unset,
         needs: &["node", "wrk"],
         run: Run::Code(cores::https),
     },

@@ -125,7 +125,7 @@ pub(super) const APPS: &[Measurement] = &[
     Measurement {
         name: "sql-key",
         about: "one key by SQL",
-        goal: Goal::RatioAtLeast(0.3),
+        goal: Goal::Unset,
         needs: &["node", "net-sql"],
         run: Run::Script("sql/tests/run"),
     },

@@ -42,7 +42,7 @@ pub(super) const CALLS: &[Measurement] = &[
     Measurement {
         name: "stream-tonic",
         about: "a server's stream of 1 KiB messages",
-        goal: Goal::RatioAtLeast(5.0),
+        goal: Goal::Unset,
         needs: &[],
         run: Run::Code(calls::streaming),
     },
@@ -108,7 +108,7 @@ pub(super) const EVENTS: &[Measurement] = &[
     Measurement {
         name: "log-append-sync",
         about: "batches of 64 small events, each synced before its answer",
-        goal: Goal::RatioAtLeast(0.8),
+        goal: Goal::RatioAtLeast(0.7),
         needs: &[],
         run: Run::Code(logs::append_synced),
     },

@@ -10,6 +10,7 @@
 //! - A decoded value is well-formed and within its limits.
 //! - Numbers and layouts never change their meaning.
 
+pub mod agents;
 pub mod cluster;
 mod error;
 mod failure;

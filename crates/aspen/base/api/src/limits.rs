@@ -70,6 +70,8 @@ pub const MAX_TEXT_ANSWER_BYTES: usize = 1 << 20;
 pub const MAX_VOTERS: usize = 100;
 /// Maximum number of members and learners of a cluster.
 pub const MAX_CLUSTER_PEERS: usize = 1_000;
+/// Maximum number of agents. Each agent gets the whole list at each change, with about 100 bytes for each.
+pub const MAX_AGENTS: usize = 500;
 /// Maximum number of keys that sign tokens, in one page of their list; about 45 bytes each.
 pub const MAX_LISTED_TOKEN_KEYS: usize = 500;
 /// Maximum number of keys that one credential depends on: the key behind its creator, and the keys that have

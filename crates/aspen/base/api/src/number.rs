@@ -30,6 +30,8 @@ pub mod family {
     pub const INVITATION: u16 = 170;
     /// The settings that all members share.
     pub const SETTINGS: u16 = 180;
+    /// Agents, which hold data without a copy of the store.
+    pub const AGENT: u16 = 190;
     /// Leases.
     pub const LEASE: u16 = 200;
     /// Coordination primitives.
@@ -94,6 +96,7 @@ pub mod family {
             IDENTITY => "the identity service",
             INVITATION => "the invitation service",
             SETTINGS => "the settings service",
+            AGENT => "the agent service",
             LEASE => "the lease service",
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use aspen_api::MemberId;
+use aspen_api::agents::{Agent, ListAgents};
 use aspen_api::cluster::{ClusterMember, GetHealth, GetMembers, MembersResult, with_member_names};
 use aspen_api::status::{ClusterStatus, GetStatus};
+use aspen_api::{ApiError, ErrorCode, MemberId};
 use aspen_client::Client;
 use net_health::Names;
 
@@ -29,11 +30,29 @@ pub async fn known_members(client: &Client) -> Result<MembersResult, Failure> {
     }
 }
 
+/// The agents. A cluster of an older version has none.
+pub async fn agents(client: &Client) -> Result<Vec<Agent>, ApiError> {
+    match client.send(ListAgents {}).await {
+        Err(error) if error.code == ErrorCode::Unsupported => Ok(Vec::new()),
+        listed => Ok(listed?.agents),
+    }
+}
+
+/// The servers and the agents, as any server knows them.
+pub async fn servers_and_agents(client: &Client) -> Result<MembersResult, ApiError> {
+    let (told, agents) = tokio::try_join!(client.send(GetMembers { asker: None }), agents(client))?;
+    Ok(told.with_agents(&agents))
+}
+
 /// The number of the member with a name. A number stands for itself, since it may be that of a former member.
 pub fn find(told: &MembersResult, name: &str) -> Result<MemberId, Failure> {
     let ids = || told.state.nodes.iter().map(|node| node.node_id);
     let number = name.strip_prefix("node-").unwrap_or(name).parse::<MemberId>().ok();
-    match (ids().find(|id| told.name(*id) == name), number) {
+    // A server that shares its machine with an agent has its number in the name, also in a list of servers.
+    let is_named = |id: &MemberId| {
+        told.name(*id) == name || told.machine(*id).is_some_and(|it| format!("{it}/{id}") == name)
+    };
+    match (ids().find(is_named), number) {
         (Some(named), Some(number)) if named != number && ids().any(|id| id == number) => {
             Err(Failure::usage(format!(
                 "{name} is the machine of one member and the number of another. Write node-{named} or node-{number}"

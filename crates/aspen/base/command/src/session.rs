@@ -6,7 +6,7 @@ use std::cell::OnceCell;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_api::cluster::{ClusterMember, GetMembers, with_member_names};
+use aspen_api::cluster::{ClusterMember, with_member_names};
 use aspen_api::{ClusterTicket, SecretText};
 use aspen_auth::{LOGIN, Token};
 use aspen_client::{Choice, Client, ClientOptions, Context, Target};
@@ -283,7 +283,7 @@ impl Session {
         let mut mesh = Mesh::new(client.node().clone(), gate, None);
         mesh.timeout = self.globals.timeout;
         mesh.work_time = Some(self.globals.timeout);
-        let told = client.send(GetMembers { asker: None }).await?;
+        let told = members::servers_and_agents(client).await?;
         let numbers = |member: &ClusterMember| {
             let number = member.node_id;
             [number.to_string(), format!("node-{number}")].map(|word| (word, member.addr.clone()))
@@ -300,7 +300,8 @@ impl Session {
         let Some(Cluster { client, login, saved, .. }) = self.cluster.get() else { return result };
         if let Err(failure) = &mut result
             && names_node(&failure.message)
-            && let Ok(told) = client.send_within(GetMembers { asker: None }, NAMING_TIMEOUT).await
+            && let Ok(Ok(told)) =
+                tokio::time::timeout(NAMING_TIMEOUT, members::servers_and_agents(client)).await
         {
             let message = with_member_names(&failure.message, &told.machines);
             failure.message = members::names(&told).apply(&message);

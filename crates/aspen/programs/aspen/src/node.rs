@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout, reason = "a program whose results are what it prints")]
 
 mod address;
+pub(crate) mod agents;
 mod auth;
 mod cache_folder;
 mod certificates;
@@ -41,6 +42,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use agents::process::{AgentProcess, is_agent};
 use aspen_command::{Entry, Section};
 use clap::{ArgMatches, FromArgMatches};
 use net_node::StopSignals;
@@ -178,9 +180,10 @@ fn ended(end: Option<Result<(), RunError>>) -> ExitCode {
             match error {
                 // A service manager tries again after this code.
                 RunError::Settings(SettingsError::Address(..)) => ExitCode::FAILURE,
-                RunError::Settings(_) | RunError::Setup(_) | RunError::Superseded => {
-                    ExitCode::from(2)
-                }
+                RunError::Settings(_)
+                | RunError::Setup(_)
+                | RunError::Superseded
+                | RunError::AgentRemoved => ExitCode::from(2),
                 _ => ExitCode::FAILURE,
             }
         }
@@ -212,6 +215,21 @@ fn on_one_thread<T>(work: impl Future<Output = T>) -> Option<T> {
     Some(done)
 }
 
+/// Says that the node runs. Returns only if the process is to end after its setup.
+async fn announce(setup: Option<Setup>) -> Result<(), RunError> {
+    // A service manager waits for this, so that clients find the node once it has started the service.
+    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+        tracing::warn!("cannot tell the service manager that the node is ready: {error}");
+    }
+    if let Some(setup) = setup {
+        setup.finish().await?;
+        if setup.exits() {
+            return Ok(());
+        }
+    }
+    std::future::pending().await
+}
+
 async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(), RunError> {
     // Listened to before anybody can know that the node runs. During an import, Ctrl-C is for the import.
     let listens = !setup.as_ref().is_some_and(Setup::imports);
@@ -225,6 +243,21 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
     let folder = settings.data_dir.clone();
     disk_key::unlock(&folder, settings.disk_key.key_file.as_deref())?;
+    if is_agent(&folder) {
+        let mut agent = tokio::select! {
+            biased;
+            agent = AgentProcess::start(settings, pool) => agent?,
+            () = stop() => return Ok(()),
+        };
+        let end = tokio::select! {
+            biased;
+            failed = announce(setup) => failed,
+            () = stop() => Ok(()),
+            end = agent.follow() => Err(end),
+        };
+        agent.stop().await;
+        return end;
+    }
     superseded::check(&folder).await?;
     let parts = tokio::select! {
         biased;
@@ -236,17 +269,7 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     };
     let begin = async {
         parts.join().await?;
-        // A service manager waits for this, so that clients find the node once it has started the service.
-        if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-            tracing::warn!("cannot tell the service manager that the node is ready: {error}");
-        }
-        if let Some(setup) = setup {
-            setup.finish().await?;
-            if setup.exits() {
-                return Ok(());
-            }
-        }
-        std::future::pending().await
+        announce(setup).await
     };
     let end = tokio::select! {
         biased;

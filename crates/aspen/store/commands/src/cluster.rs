@@ -1,6 +1,7 @@
 //! The `aspen cluster` command: members, health and recovery. Defines the arguments, and the request that each
 //! subcommand sends.
 
+mod agents;
 mod args;
 mod change;
 mod health;
@@ -40,15 +41,16 @@ fn check(command: &ClusterCommand) -> Result<(), Failure> {
     }
 }
 
-async fn invite(client: &Client, ttl_seconds: u64) -> Result<Outcome, Failure> {
-    let created = client.send(CreateInvitation { ttl_seconds }).await?;
+async fn invite(client: &Client, ttl_seconds: u64, is_for_agent: bool) -> Result<Outcome, Failure> {
+    let created = client.send(CreateInvitation { ttl_seconds, is_for_agent }).await?;
     let text = created.text.expose();
     let end = aspen_command::show::shown_time(created.expires_ms);
     let json = json!({ "invitation": text, "expires_ms": created.expires_ms });
     let note = format!(
         "run this on the new machine, with sudo for the Debian package. It works once, until {end}"
     );
-    Ok(Outcome::new(json, format!("aspen join {text}")).with_note(note))
+    let flag = if is_for_agent { " --agent" } else { "" };
+    Ok(Outcome::new(json, format!("aspen join {text}{flag}")).with_note(note))
 }
 
 /// The names of the members' machines. They need a token and a cluster, so there may be none.
@@ -65,11 +67,15 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
     let is_verbose = globals.verbose > 0;
     let changer =
         async || Changer::new(client, printer, is_verbose, globals.json || globals.quiet).await;
+    if let Some(outcome) = agents::run(session, &command).await? {
+        return Ok(outcome);
+    }
     match command {
         ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),
         ClusterCommand::Status => {
             let told = known_members(client).await?;
-            let outcome = status(&told, is_verbose);
+            let all = told.clone().with_agents(&members::agents(client).await?);
+            let outcome = status(&all, is_verbose);
             let outcome = crate::settings::with_differences(outcome, client, &told).await;
             let unwell = members::unwell(client, &told).await;
             Ok(unwell.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
@@ -130,7 +136,9 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
             sent.map_err(|error| members::explain(&told, error.into()))?;
             Ok(Outcome::new(json!({ "status": "success" }), "ok"))
         }
-        ClusterCommand::Invite { expires_in } => invite(client, expires_in.as_secs()).await,
+        ClusterCommand::Invite { expires_in, agent } => {
+            invite(client, expires_in.as_secs(), agent).await
+        }
         ClusterCommand::Authority => {
             let none = || {
                 Failure::new(

@@ -61,6 +61,8 @@ pub struct HealthOptions {
     pub datasets: Vec<Arc<dyn Dataset>>,
     /// The names that keep the blobs which these datasets list.
     pub lists_blobs: Option<net_blobs::Reserved>,
+    /// Whether the node only holds data, so that it cannot stand in for a node whose systems are down.
+    pub serves_no_clients: bool,
 }
 
 /// What a node says about itself.
@@ -69,6 +71,7 @@ pub struct HealthOptions {
 pub(crate) struct Report {
     faults: Vec<Fault>,
     handover: Option<Handover>,
+    serves_no_clients: bool,
 }
 
 /// Gives verdicts. Cheap to clone.
@@ -143,7 +146,8 @@ impl Monitor {
                 ));
             }
             let is_leaving = inner.reconciler.conditions().is_leaving(inner.mesh.node_id());
-            Report { faults, handover: is_leaving.then(|| inner.parts.handover()) }
+            let handover = is_leaving.then(|| inner.parts.handover());
+            Report { faults, handover, serves_no_clients: inner.options.serves_no_clients }
         };
         net_task::spawn_blocking(report).await.ok()
     }
@@ -293,7 +297,11 @@ fn of_nodes(reports: &BTreeMap<u64, Option<Report>>) -> Vec<Fault> {
 
 impl Report {
     fn is_down(&self, system: &str) -> bool {
-        self.faults.iter().any(|fault| fault.system == system && fault.status == Status::Unhealthy)
+        self.serves_no_clients
+            || self
+                .faults
+                .iter()
+                .any(|fault| fault.system == system && fault.status == Status::Unhealthy)
     }
 }
 

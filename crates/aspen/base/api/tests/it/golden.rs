@@ -5,7 +5,7 @@ use aspen_api::codec::Wire;
 use aspen_api::kv::{ReadChanges, WatchCommand, WatchPage};
 use aspen_api::{
     ApiError, ClientId, ErrorCode, Level, MemberId, Prefix, Request, RequestFrame, RequestId,
-    RequestVisitor, Response, Revision, cluster, kv, lease, status,
+    RequestVisitor, Response, Revision, agents, cluster, kv, lease, status,
 };
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
@@ -51,6 +51,7 @@ fn every_request_that_is_declared_is_pinned() {
     lease::each_request(&mut declared);
     cluster::each_request(&mut declared);
     status::each_request(&mut declared);
+    agents::each_request(&mut declared);
     let pinned: Vec<_> = samples().iter().map(|sample| sample.name).collect();
     let missing: Vec<_> = declared.0.iter().filter(|name| !pinned.contains(name)).collect();
     assert!(missing.is_empty(), "no sample of {missing:?}");

@@ -1,5 +1,6 @@
 //! One value of every request and of its reply.
 
+use aspen_api::agents::{Agent, AgentList, GetAgentMetrics, ListAgents, OpenAgent, RemoveAgent};
 use aspen_api::cluster::{
     AddLearner, AddPeer, ChangeMembership, ClusterMember, ClusterStateResult, Done,
     EndedCredential, EndedCredentials, ExpungeNode, GetClusterState, GetClusterTicket, GetHealth,
@@ -246,7 +247,22 @@ fn member_samples() -> Vec<Sample> {
         ),
         Sample::of(ListLost { after: Some("{}".into()) }, StatusResult { json: "{}".into() }),
         Sample::of(GetHandover {}, HandoverResult { left: 1, bytes: 2 }),
+        Sample::of(ListAgents {}, AgentList { agents: vec![agent()] }),
+        Sample::of(
+            RemoveAgent { node_id, accepts_loss: true },
+            ClusterStateResult { nodes: Vec::new(), level: Level(1) },
+        ),
+        Sample::of(OpenAgent { key: agent().addr.entity_id }, Done {}),
+        Sample::of(
+            GetAgentMetrics { key: agent().addr.entity_id },
+            MetricsResult { text: "a".into() },
+        ),
     ]
+}
+
+fn agent() -> Agent {
+    let addr = PeerAddr::direct(EntityId([0xee; 32]), ([127, 0, 0, 1], 80).into());
+    Agent { node_id: MemberId(3), addr, machine: "a".into(), added_ms: 5 }
 }
 
 fn token_key() -> TokenKey {

@@ -13,7 +13,6 @@ use std::time::Duration;
 use aspen_client::config_folder;
 use aspen_command::{Entry, Failure, Outcome, Session};
 use aspen_mesh_secret_server::MESH_KEY_FILE;
-use aspen_part::Site;
 use aspen_part::encryption::{self, Status};
 use clap::{Args, Subcommand};
 use net_health::Fault;
@@ -129,13 +128,16 @@ fn default_key_file(folder: &Path) -> Result<PathBuf, RunError> {
 }
 
 /// Checks the key file while the node runs. The node needs it only at its next start, when it is too late.
-pub(crate) fn watch(site: &Site) -> impl Fn() -> Option<Fault> + Send + Sync + use<> {
+pub(crate) fn watch(
+    folder: &Path,
+    pool: &tokio::runtime::Handle,
+) -> impl Fn() -> Option<Fault> + Send + Sync + use<> {
     let problem = Arc::new(Mutex::new(None));
     let noted = Arc::downgrade(&problem);
-    let folder = site.folder.clone();
+    let folder = folder.to_owned();
     // A key from a pipe cannot be read again, and a plain folder has none.
     if encryption::check(&folder).is_ok() {
-        site.pool.spawn(async move {
+        pool.spawn(async move {
             while let Some(noted) = noted.upgrade() {
                 let folder = folder.clone();
                 // The key may be on a slow or a dead disk.

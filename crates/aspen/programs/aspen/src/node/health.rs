@@ -7,7 +7,6 @@ use aspen_api::ApiError;
 use aspen_api::cluster::{
     ClusterMember, GetHealth, GetRaftMetrics, HealthCheck, HealthReason, RaftState, member_name,
 };
-use aspen_api::service::Services;
 use aspen_blobs_server::{Contents, MissingPins};
 use aspen_cluster::ClusterNode;
 use aspen_listener::Tls;
@@ -17,6 +16,7 @@ use net_health::{Dataset, Fault, Holder, LastBackup, Listing, Names, Page, STORE
 use net_host::health::HealthOptions;
 use tokio::task::JoinSet;
 
+use crate::node::agents::Agents;
 use crate::node::status::ClusterAccess;
 
 /// Maximum number of entries that a voter may lack and still count for a majority at once.
@@ -27,10 +27,9 @@ const DAY_SECONDS: i64 = 86_400;
 /// Time that a new cluster has for its first backup.
 const FIRST_BACKUP_MS: u64 = 86_400_000;
 
-/// The members of a cluster with their names.
-pub(crate) fn names(node: &ClusterNode) -> Names {
-    let members = node.cluster_state().nodes;
-    let machines = node.machines(&members);
+/// The servers and agents of a cluster with their names.
+pub(crate) fn names(node: &ClusterNode, agents: &Agents) -> Names {
+    let (members, machines) = agents.with_servers(node);
     let name =
         |it: &ClusterMember| (it.addr.entity_id.node_id(), member_name(it.node_id, &machines));
     Names(members.iter().map(name).collect())
@@ -38,19 +37,19 @@ pub(crate) fn names(node: &ClusterNode) -> Names {
 
 pub(crate) fn options(
     site: &Site,
-    node: &ClusterNode,
-    services: Services,
+    reach: &ClusterAccess,
     (inventory, tls): (&Inventory, Option<&Tls>),
 ) -> HealthOptions {
-    let store =
-        Store(ClusterAccess { node: node.clone(), mesh: site.mesh.clone(), own: services.clone() });
+    let node = &reach.node;
+    let services = reach.own.clone();
+    let store = Store(reach.clone());
     let contents = Contents { site: site.clone(), inventory: inventory.clone() };
     let pins = MissingPins { site: site.clone(), inventory: inventory.clone() };
     let asked = node.clone();
-    let named = node.clone();
+    let named = reach.clone();
     let tables = site.tables.clone();
     let tls = tls.cloned();
-    let of_disk_key = crate::node::disk_key::watch(site);
+    let of_disk_key = crate::node::disk_key::watch(&site.folder, &site.pool);
     let faults = move || {
         let store = asked.faults().into_iter();
         let systems = services
@@ -82,11 +81,12 @@ pub(crate) fn options(
             // A store that cannot be read has a fault of its own.
             Box::pin(async move { safety(&site, &node).await.unwrap_or_default() })
         })),
-        members: Some(Arc::new(move || names(&named))),
+        members: Some(Arc::new(move || named.names())),
         voters: Some(Arc::new(voters)),
         faults: vec![Arc::new(faults)],
         datasets: vec![Arc::new(store), Arc::new(contents), Arc::new(pins)],
         lists_blobs: Some(Arc::new(is_of_rows)),
+        serves_no_clients: false,
     }
 }
 

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use aspen_api::service::Services;
-use aspen_cluster::ClusterNode;
 use aspen_listener::Tls;
-use aspen_logs_server::{ListId, LogService};
+use aspen_logs_server::{ListId, LogService, StoreNames};
 use aspen_part::{Part, Site};
 use data_encoding::HEXLOWER;
 use net_blobs::{Access, Credentials, StorageOptions, Teams};
 use net_host::health::Monitor;
 use net_host::{Host, HostError, HostOptions, MeshKey};
-use net_node::NodeId;
+use net_node::{MeshNode, NodeId};
 use net_reconcile::Audit;
+use net_redex::NameStore;
+use tokio::runtime::Handle;
 
+use crate::node::agents::AGENTS;
 use crate::node::settings::Settings;
+use crate::node::status::ClusterAccess;
 use crate::node::{health, maintenance};
 use net_daemons::counter;
 
@@ -53,38 +55,60 @@ impl Clients {
         aspen_blobs_server::part(site, self.blobs.clone())
             .and(LogService { site: site.clone(), clients: self.logs.clone(), admin_key })
             .work(self.logs.clone().follow_revocations(site.clone()))
-            .tables(&[&aspen_logs_server::NAMES, &crate::node::members::LEAVING])
+            .tables(&[&aspen_logs_server::NAMES, &crate::node::members::LEAVING, &AGENTS])
     }
 }
 
 /// The id of the cluster's list of logs. It derives from the first secret, so that all members have the same.
+pub(crate) fn derive_list_id(mesh: &MeshNode) -> String {
+    HEXLOWER.encode(&mesh.derive_key(b"aspen-logs-v1", b"")[..16])
+}
+
+/// The same, once the node has the first secret.
 fn list_id(site: Site) -> ListId {
     Arc::new(move || {
         let site = site.clone();
         Box::pin(async move {
             aspen_mesh_secret_server::ensure_followed(&site).await?;
-            let id = site.mesh.derive_key(b"aspen-logs-v1", b"");
-            Ok(HEXLOWER.encode(&id[..16]))
+            Ok(derive_list_id(&site.mesh))
         })
     })
 }
 
-/// The node ids of the members.
-fn members(node: &ClusterNode) -> net_blobs::Members {
-    let node = node.clone();
+/// The names of the logs, for agents.
+pub(crate) fn log_names(site: &Site) -> Arc<dyn NameStore> {
+    Arc::new(StoreNames::new(site.store.clone(), list_id(site.clone())))
+}
+
+/// The node ids of the servers and the agents.
+fn members(reach: &ClusterAccess) -> net_blobs::Members {
+    let node = reach.node.clone();
+    let agents = reach.agents.clone();
     Arc::new(move || {
-        node.cluster_state().nodes.iter().map(|member| member.addr.entity_id.node_id()).collect()
+        let servers = node.cluster_state().nodes.into_iter();
+        servers.map(|member| member.addr.entity_id.node_id()).chain(agents.node_ids()).collect()
     })
+}
+
+/// What the settings say about blobs.
+pub(crate) fn blob_options(settings: &Settings, pool: &Handle) -> StorageOptions {
+    StorageOptions {
+        cache_bytes: settings.blob_cache_bytes,
+        compresses: settings.compresses_blobs,
+        runtime: Some(pool.clone()),
+        ..StorageOptions::default()
+    }
 }
 
 /// Stores logs and blobs for the members of the cluster, and for clients that were let in.
 pub(crate) async fn open(
     site: &Site,
-    node: &ClusterNode,
+    reach: &ClusterAccess,
     clients: &Clients,
     settings: &Settings,
 ) -> Result<Host, HostError> {
-    let members = members(node);
+    let node = &reach.node;
+    let members = members(reach);
     let others = site.others.clone();
     let credentials: Credentials = Arc::new(move |path| {
         let others = others.clone();
@@ -108,10 +132,7 @@ pub(crate) async fn open(
         credentials: Some(credentials),
         members: Some(members.clone()),
         disk_quotas: Some(site.disk_quotas.clone()),
-        cache_bytes: settings.blob_cache_bytes,
-        compresses: settings.compresses_blobs,
-        runtime: Some(site.pool.clone()),
-        ..StorageOptions::default()
+        ..blob_options(settings, &site.pool)
     };
     let id = list_id(site.clone());
     let (logs, daemons) = aspen_logs_server::options(node.store(), id, members, &clients.logs);
@@ -134,14 +155,13 @@ pub(crate) async fn open(
 /// Runs daemons, and answers questions about the mesh and its health.
 pub(crate) fn run(
     host: &mut Host,
-    (site, node): (&Site, &ClusterNode),
+    (site, reach): (&Site, &ClusterAccess),
     clients: &Clients,
     tls: Option<&Tls>,
-    services: Services,
 ) -> Result<Monitor, HostError> {
     let mesh = &site.mesh;
     let users = clients.logs.clone();
-    let members = members(node);
+    let members = members(reach);
     let watchers = users.clone();
     let known = members.clone();
     host.run(mesh)?;
@@ -150,9 +170,5 @@ pub(crate) fn run(
     host.answer(mesh, move |id| users.may_ask(id) || members().contains(&id))?;
     // It names all daemons and logs, of which a client may have a right to some alone.
     let may_watch = move |id: NodeId| watchers.may_operate(id) || known().contains(&id);
-    host.show(
-        mesh,
-        may_watch,
-        health::options(site, node, services, (host.blobs().inventory(), tls)),
-    )
+    host.show(mesh, may_watch, health::options(site, reach, (host.blobs().inventory(), tls)))
 }

@@ -18,12 +18,14 @@ use aspen_part::{Site, has_ended};
 use aspen_table::{Only, Txn};
 use data_encoding::HEXLOWER;
 
+use crate::node::agents::{AGENTS, AgentService};
 use crate::node::identity::random;
 
 /// Answers the requests about invitations.
 pub(crate) struct Invitations {
     pub(crate) site: Site,
     pub(crate) node: ClusterNode,
+    pub(crate) agents: Arc<AgentService>,
 }
 
 impl Service for Invitations {
@@ -50,7 +52,7 @@ impl Invitations {
     async fn create(
         self: Arc<Self>,
         caller: Caller,
-        CreateInvitation { ttl_seconds }: CreateInvitation,
+        CreateInvitation { ttl_seconds, is_for_agent }: CreateInvitation,
     ) -> Result<CreatedInvitation, ApiError> {
         let site = &self.site;
         if !(1..=MAX_INVITATION_LIFE.as_secs()).contains(&ttl_seconds) {
@@ -72,7 +74,8 @@ impl Invitations {
         let ttl_ms = ttl_seconds * 1_000;
         let lineage = site.lineage(&caller).await?;
         let expires_ms = site.member.wall().0 + ttl_ms;
-        let row = (&row_of(&secret), &Invitation { inviter, lineage, expires_ms, used_by: None });
+        let invitation = Invitation { inviter, lineage, expires_ms, used_by: None, is_for_agent };
+        let row = (&row_of(&secret), &invitation);
         let store = async |txn: Txn| {
             // New members are the way out of full disks.
             txn.allow_on_full_disk();
@@ -110,7 +113,7 @@ impl Invitations {
     async fn redeem(
         self: Arc<Self>,
         _: Caller,
-        RedeemInvitation { secret, key, signature }: RedeemInvitation,
+        RedeemInvitation { secret, key, signature, is_agent }: RedeemInvitation,
     ) -> Result<RedeemedInvitation, ApiError> {
         let own = &*self;
         let id = &row_of(secret.expose());
@@ -121,12 +124,19 @@ impl Invitations {
             // The key of a node is public, so it alone would let others repeat the request.
             let signature = signature.try_into().map_err(|_| ended())?;
             net_crypto::verify(&key, REDEEM_DOMAIN, secret, signature).map_err(|_| ended())?;
+            if invitation.is_for_agent && !is_agent && invitation.used_by.is_none_or(|it| it == key)
+            {
+                let text = "this invitation is for an agent. Add --agent";
+                return Err(ApiError::new(ErrorCode::Unauthorized, text));
+            }
             if let Some(used_by) = invitation.used_by {
-                return if used_by == key { Ok(()) } else { Err(ended()) };
+                let is_repeated = used_by == key && invitation.is_for_agent == is_agent;
+                return if is_repeated { Ok(()) } else { Err(ended()) };
             }
             let ttl_ms = INVITATION_LIFE.as_millis() as u64;
             let expires_ms = own.site.member.wall().0 + ttl_ms;
-            let used = Invitation { used_by: Some(key), expires_ms, ..invitation };
+            let used =
+                Invitation { used_by: Some(key), expires_ms, is_for_agent: is_agent, ..invitation };
             txn.allow_on_full_disk();
             txn.set_with_lifetime(&INVITATIONS, id, &used, Lifetime::Ttl { ttl_ms });
             txn.set(&INVITED, &key.to_string(), &InvitedNode { invitation: id.clone() });
@@ -148,10 +158,17 @@ impl Invitations {
         if caller.origin != Origin::Mesh(key) {
             return Err(ended());
         }
+        if AGENTS.get(store, &key.to_string()).await?.is_some() {
+            return Ok(Done {});
+        }
         let id = INVITED.get(store, &key.to_string()).await?.ok_or_else(ended)?.value.invitation;
         if !self.site.member.member_entities().contains(&key) {
             let row = INVITATIONS.get(store, &id).await?.map(|row| row.value);
-            let Invitation { inviter, lineage, .. } = self.if_valid(row).await?;
+            let Invitation { inviter, lineage, is_for_agent, .. } = self.if_valid(row).await?;
+            if is_for_agent {
+                return self.agents.add((node_id, addr), (&id, &inviter)).await.map(|()| Done {});
+            }
+            self.agents.ensure_no_agent(node_id)?;
             let add = AddLearner { node_id, addr };
             self.node.add_invited(&Caller::process(), add, (&inviter, lineage)).await?;
         }

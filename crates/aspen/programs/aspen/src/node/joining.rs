@@ -14,10 +14,11 @@ use aspen_cluster::ClusterNode;
 use aspen_identity::invitations::{EnterCluster, REDEEM_DOMAIN, RedeemInvitation};
 use aspen_part::{Site, write_private};
 use net_crypto::EntityKeypair;
+use net_node::MeshNode;
 
-use crate::node::cluster_settings;
 use crate::node::identity::IdentityError;
 use crate::node::run_error::RunError;
+use crate::node::{agents, cluster_settings};
 
 const FILE: &str = "joining";
 /// The file with the hash of the invitation that the node has used.
@@ -66,6 +67,7 @@ pub(crate) async fn redeem(
     folder: &Path,
     node: &EntityKeypair,
     (members, secret): (&ClusterTicket, &str),
+    is_agent: bool,
 ) -> Result<(), RunError> {
     // Under a passing identity: a guest's session must not outlast this in the node's name.
     // All members of a cluster may start with `join`, and none must wait long for the others.
@@ -78,25 +80,28 @@ pub(crate) async fn redeem(
     let hash = hash_of(secret);
     let secret = SecretText::new(secret.to_owned());
     let key = node.entity_id();
-    let redeemed = client.send(RedeemInvitation { secret, key, signature }).await;
+    let redeemed = client.send(RedeemInvitation { secret, key, signature, is_agent }).await;
     client.shutdown().await;
     let redeemed = redeemed.map_err(refused)?;
     cluster_settings::begin(folder, &cluster_settings::values(redeemed.settings))?;
+    // Before the ticket, with which a start would ask to become a server.
+    if is_agent {
+        agents::process::mark(folder)?;
+    }
     let text = format!("{}\n", redeemed.ticket.expose());
     write_private(&folder.join(FILE), &text).map_err(file_error)?;
     let noted = write_private(&folder.join(USED_FILE), &hash);
     Ok(noted.map_err(|source| IdentityError::File { name: USED_FILE, source })?)
 }
 
-/// Asks to be added, and returns once this node has the log up to its own arrival.
-pub(crate) async fn enter(
-    site: &Site,
-    node: &ClusterNode,
+/// Asks to be added until the cluster agrees, or refuses for good.
+pub(crate) async fn ask_to_enter(
+    mesh: &MeshNode,
     ticket: &ClusterTicket,
+    request: EnterCluster,
 ) -> Result<(), RunError> {
-    let client = Client::over(site.mesh.clone(), ticket.peers().to_vec(), ClientOptions::default());
+    let client = Client::over(mesh.clone(), ticket.peers().to_vec(), ClientOptions::default());
     let client = client.map_err(|error| RunError::Unfinished(error.to_string()))?;
-    let request = EnterCluster { node_id: node.member_id(), addr: node.info().addr };
     let mut said = String::new();
     while let Err(error) = client.send(request.clone()).await {
         if error.code == ErrorCode::Unauthorized {
@@ -108,10 +113,29 @@ pub(crate) async fn enter(
         }
         tokio::time::sleep(PAUSE).await;
     }
+    Ok(())
+}
+
+/// Asks to be added as a server, and returns once this node has the log up to its own arrival.
+pub(crate) async fn enter(
+    site: &Site,
+    node: &ClusterNode,
+    ticket: &ClusterTicket,
+) -> Result<(), RunError> {
+    let request = EnterCluster { node_id: node.member_id(), addr: node.info().addr };
+    ask_to_enter(&site.mesh, ticket, request).await?;
     while !node.member_entities().contains(&site.mesh.entity_id())
         || aspen_mesh_secret_server::ensure_followed(site).await.is_err()
     {
         tokio::time::sleep(PAUSE / 5).await;
     }
-    Ok(std::fs::remove_file(site.folder.join(FILE)).map_err(file_error)?)
+    Ok(finish(&site.folder)?)
+}
+
+/// Notes that the node of a folder has joined.
+pub(crate) fn finish(folder: &Path) -> Result<(), IdentityError> {
+    match std::fs::remove_file(folder.join(FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(file_error(error)),
+        _ => Ok(()),
+    }
 }

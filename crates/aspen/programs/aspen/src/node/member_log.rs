@@ -9,7 +9,6 @@ use aspen_api::cluster::{ClusterMember, Machine, Ping, with_member_names};
 use net_health::Names;
 use tokio::task::JoinSet;
 
-use crate::node::health::names;
 use crate::node::status::ClusterAccess;
 
 /// The default filter of the log. Raft warns at each attempt to reach a member, so those modules are quieter.
@@ -26,7 +25,7 @@ pub(crate) async fn follow(reach: ClusterAccess) {
     let mut known = (Names::default(), Vec::new());
     loop {
         let mut members = reach.node.cluster_state().nodes;
-        let current = (names(&reach.node), reach.node.machines(&members));
+        let current = (reach.names(), reach.node.machines(&members));
         if current != known {
             use_names(current.clone());
             known = current;

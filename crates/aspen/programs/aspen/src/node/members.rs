@@ -54,6 +54,11 @@ fn node_id(member: &ClusterMember) -> NodeId {
     member.addr.entity_id.node_id()
 }
 
+/// What a cluster with so many voters wants of the logs, blobs and daemons of each member.
+pub(crate) fn membership(voters: usize, leaving: Vec<NodeId>) -> Membership {
+    Membership { leaving, tolerated_failures: voters.saturating_sub(1) / 2 }
+}
+
 fn refusal(text: &str) -> ApiError {
     ApiError::new(ErrorCode::Conflict, format!("not changed: {text}"))
 }
@@ -82,7 +87,7 @@ impl MemberGuard for Guard {
             let member = self.member()?;
             if let Some(freeze) = &member.reconciler.conditions().freeze {
                 let text = format!("not changed: {freeze}. End the freeze with `aspen admin thaw`");
-                let text = crate::node::health::names(&member.node).apply(&text);
+                let text = member.reach.names().apply(&text);
                 return Err(ApiError::new(ErrorCode::Forbidden, text));
             }
             // A new learner endangers nothing, and may take long to answer.
@@ -135,18 +140,19 @@ impl Member {
         let mut rows =
             LEAVING.watch(&AnyStore::new(self.node.store())).consistency(Consistency::Stale);
         let mut members = self.node.watch_members();
+        let mut agents = self.reach.agents.changes();
         let mut marked = std::collections::BTreeSet::new();
         let mut leaving = Vec::new();
         loop {
-            let all = self.node.cluster_state().nodes;
+            let all = self.reach.members();
             let voters = all.iter().filter(|member| member.is_voter).count();
-            let tolerated_failures = voters.saturating_sub(1) / 2;
             let leaving_members =
                 all.iter().map(node_id).filter(|id| leaving.contains(id)).collect();
-            self.reconciler
-                .set_membership(Membership { leaving: leaving_members, tolerated_failures });
+            self.reconciler.set_membership(membership(voters, leaving_members));
             tokio::select! {
                 is_running = members.changed() => if !is_running { return },
+                // This member keeps the sender.
+                _ = agents.changed() => {}
                 update = rows.next() => match update {
                     Update::Reset => marked.clear(),
                     Update::Rows(rows) => for (Hex(id), row) in rows {

@@ -16,15 +16,16 @@ use aspen_cluster::{ClusterNode, ClusterServices, RequestServer, core_services};
 use aspen_kv::Intercepted;
 use aspen_listener::{HttpListener, ListenerContext, PartListener, WebPart};
 use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
-pub(crate) use member::ensure_readable;
-use member::{NodeDisk, form, open_folder, remember_tokens, say_what_it_is_in, start_node};
+use member::{NodeDisk, form, remember_tokens, say_what_it_is_in, start_node};
+pub(crate) use member::{ensure_readable, open_folder};
 use net_blobs::Blobs;
 use net_detect::Watch;
 use net_host::Host;
 use net_listener::Listeners;
-use net_node::{MeshNode, PeerAddr, set_wall_clock};
+use net_node::{MeshNode, PeerAddr, Served, set_wall_clock};
 use net_portmap::PortMap;
-use network::{advertised, bind, ensure_only, introduce_peers, keep_address, keep_ticket};
+pub(crate) use network::{advertised, bind};
+use network::{ensure_only, introduce_peers, keep_address, keep_ticket};
 use prometheus::core::Collector;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Handle;
@@ -32,6 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::node::address::{reachable, route_out};
+use crate::node::agents::{AgentService, Agents};
 use crate::node::host::{self, Clients};
 use crate::node::http::{self, HttpSettings};
 use crate::node::identity::Identity;
@@ -72,6 +74,7 @@ pub(crate) struct Parts {
     services: ClusterServices,
     // 5. The logs, blobs and daemons that members have together.
     host: Host,
+    for_agents: Served,
     // 6. The listeners for foreign protocols.
     listeners: Listeners,
     // 7. What systems do in the background.
@@ -131,13 +134,24 @@ impl Parts {
         let around = ports.iter().map(PortMap::collector).chain([listeners.collector()]).collect();
         let clients = Clients::default();
         let site = site((&settings, cache_folder), &identity, &mesh, &node, pool);
-        let all = systems(&settings, &site, &node, &clients)?;
+        let agents = Agents::default();
+        let agent_service = Arc::new(AgentService {
+            site: site.clone(),
+            node: node.clone(),
+            agents: agents.clone(),
+            guard: guard.clone(),
+        });
+        let all = systems(&settings, &site, &agent_service, &clients)?;
         let WebPart { part, pages: part_pages, listeners: part_listeners } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
         let console = ConsoleService::new(&site, whole.clone());
-        let all = part.services.into_iter().chain([whole.clone() as _, console.clone() as _]);
+        let all = part.services.into_iter().chain([
+            whole.clone() as _,
+            console.clone() as _,
+            agent_service.clone() as _,
+        ]);
         let answers = (all.collect(), part.interceptors);
         let metrics = prometheus::Registry::new();
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
@@ -146,19 +160,26 @@ impl Parts {
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
         let own_services = server.services(Origin::Process);
-        let mut host = host::open(&site, &node, &clients, &settings).await?;
+        // Logs and blobs would take the copies on agents for lost.
+        agents.load(&site.store).await;
+        let reach = ClusterAccess {
+            node: node.clone(),
+            agents,
+            mesh: mesh.clone(),
+            own: own_services.clone(),
+        };
+        let mut host = host::open(&site, &reach, &clients, &settings).await?;
         let is_empty = identity.is_forming && rebuild.is_none();
         if let Some(rebuild) = rebuild {
             restore::fill(&site, &settings, &host, rebuild).await?;
         }
         let tls = settings.http.tls.as_ref();
-        let monitor = host::run(&mut host, (&site, &node), &clients, tls, own_services.clone())?;
+        let monitor = host::run(&mut host, (&site, &reach), &clients, tls)?;
+        let for_agents = agent_service.serve(host::log_names(&site))?;
         crate::node::recover::finish(&site, &node, &host).await?;
         let http = open_http(&mut listeners, &settings, &site, &server, part_pages).await?;
         metrics.register(machine::collector(settings.http.page(http, own)))?;
         metrics.register(monitor.collector())?;
-        let reach =
-            ClusterAccess { node: node.clone(), mesh: mesh.clone(), own: own_services.clone() };
         whole.begin(Cluster::new(reach.clone(), monitor.clone()));
         let reconciler = host.reconciler().clone();
         let member_log = crate::node::member_log::follow(reach.clone());
@@ -175,6 +196,7 @@ impl Parts {
         work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
         work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
         work.spawn(member.clone().keep_voters(site.clone()));
+        work.spawn(member.reach.agents.clone().follow(site.store.clone()));
         work.spawn(member.follow());
         work.spawn(member_log);
         follow_tokens(&node, &mut work);
@@ -198,6 +220,7 @@ impl Parts {
             server,
             services,
             host,
+            for_agents,
             listeners,
             work,
             ticket,
@@ -259,6 +282,7 @@ impl Parts {
                 Err(_) => tracing::warn!("leadership was not handed over: timeout"),
             }
         }
+        drop(self.for_agents);
         if !self.server.drain(DRAIN).await {
             tracing::warn!("stopped before some requests had finished");
         }
@@ -286,13 +310,14 @@ fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {
 fn systems(
     settings: &Settings,
     site: &Site,
-    node: &ClusterNode,
+    agents: &Arc<AgentService>,
     clients: &Clients,
 ) -> Result<WebPart, RunError> {
     let mut all = settings.systems.clone().part(site).map_err(SettingsError::from)?;
     all.part.join(clients.part(site));
     all.part.join(crate::node::tables::part(site));
-    all.part.join(Part::service(Invitations { site: site.clone(), node: node.clone() }));
+    let node = agents.node.clone();
+    all.part.join(Part::service(Invitations { site: site.clone(), node, agents: agents.clone() }));
     all.part.join(cluster_settings::part(site, settings.shared.clone()));
     Ok(all)
 }

@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen` that change them, if any does.
-const PROTECTED: [(&str, &str); 30] = [
+const PROTECTED: [(&str, &str); 31] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
@@ -27,6 +27,7 @@ const PROTECTED: [(&str, &str); 30] = [
     ("_sys:mesh-secret:", "cluster rotate-secret"),
     ("_sys:invitation/", "cluster invite"),
     ("_sys:invited/", "cluster invite"),
+    ("_sys:agent/", "cluster remove"),
     ("_sys:expunged/", "cluster expunge"),
     // The audit, and the marks that make members hand their data over.
     ("_sys:audit/", "audit"),

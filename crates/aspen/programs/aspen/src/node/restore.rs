@@ -173,6 +173,8 @@ async fn renew_keys(site: &Site, rebuild: &Rebuild) -> Result<(), aspen_api::Api
 pub(crate) async fn adopt_rows(site: &Site, rebuild: &Rebuild) -> Result<(), RunError> {
     let adopt = async {
         aspen_logs_server::forget_names(&site.store).await?;
+        // They have the old cluster's secret, and its logs.
+        crate::node::agents::AGENTS.scan().clear(&site.store).await?;
         aspen_mesh_secret_server::store_own_secrets(site).await?;
         site.begin_era(Some(&rebuild.restore.manifest.id), false).await
     };

@@ -115,7 +115,13 @@ pub(crate) enum RunError {
          --keep-members\" and then \"aspen cluster rotate-keys --all\" here"
     )]
     Superseded,
-    /// The same, and the next start joins that era.
+    /// The servers do not list this agent.
+    #[error(
+        "this agent is not a member of its cluster any more. Switch it off, or add it again: run \"aspen join \
+         --agent\" here, with a new invitation from \"aspen cluster invite --agent\""
+    )]
+    AgentRemoved,
+    /// The cluster has a later era, which the next start joins.
     #[error("the cluster was recovered. Start this node again, and it joins by itself")]
     Rejoins,
     /// The node cannot go on.
@@ -179,6 +185,7 @@ impl RunError {
             | Self::NotLost(_)
             | Self::Setup(_)
             | Self::Unfinished(_)
+            | Self::AgentRemoved
             | Self::Superseded
             | Self::Rejoins
             | Self::Unconfirmed

@@ -19,6 +19,7 @@ pub(crate) use self::first_login::connect_as_node;
 pub(crate) use self::from_etcd::first_rows;
 pub(crate) use self::layout::{Layout, hand_to_service, is_service_folder};
 use crate::node::address::detect;
+use crate::node::agents::process::is_agent;
 use crate::node::cluster_settings::{self, SHARED, Values};
 use crate::node::disk_key;
 use crate::node::identity::Identity;
@@ -77,11 +78,15 @@ too, and saves them. They override the settings of the cluster.
 
 Examples:
   aspen join aspen-invite-...
+  aspen join aspen-invite-... --agent    for each machine after the third or fifth
   aspen join aspen-invite-... --advertise 203.0.113.7 --zone b")]
 pub(crate) struct JoinArguments {
     /// From `aspen init` or `aspen cluster invite`
     #[arg(env = "ASPEN_INVITATION", hide_env_values = true)]
     pub(crate) invitation: String,
+    /// Hold files and logs, and run daemons, without a copy of the store and without TCP ports
+    #[arg(long, env = "ASPEN_AGENT", value_parser = clap::builder::FalseyValueParser::new())]
+    agent: bool,
     #[command(flatten)]
     node: NodeArguments,
 }
@@ -101,8 +106,8 @@ fn for_setup(flag: Arg) -> Arg {
         }
         None
         | Some(
-            "advertise" | "exit" | "machine" | "name" | "backup" | "recovery-key-file" | "restore"
-            | "zone" | "encrypt" | "disk-key-file",
+            "advertise" | "agent" | "exit" | "machine" | "name" | "backup" | "recovery-key-file"
+            | "restore" | "zone" | "encrypt" | "disk-key-file",
         ) => flag,
         Some("from-etcd" | "follow" | "prefix" | "cacert" | "cert" | "key" | "user") => flag,
         Some(_) => flag.hide(true),
@@ -260,6 +265,20 @@ pub(crate) async fn init(flags: ArgMatches) -> Result<Setup, RunError> {
     Ok(Setup { layout, arrival, restore, import, exits: flags.get_flag("exit") })
 }
 
+/// The key of a server signs tokens for good, and the folder of an agent has no store.
+fn ensure_same_role(folder: &Path, joins_as_agent: bool) -> Result<(), RunError> {
+    let (role, advice) = match (is_agent(folder), joins_as_agent) {
+        (true, false) => ("an agent", "Add --agent"),
+        (false, true) => ("a server", "Leave out --agent"),
+        (true, true) | (false, false) => return Ok(()),
+    };
+    Err(RunError::Setup(format!(
+        "{} belongs to {role}. {advice}. To change its role, run \"aspen cluster remove\", and join on an \
+         empty folder",
+        folder.display()
+    )))
+}
+
 /// Prepares a further node of a cluster, and uses its invitation.
 pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
     let invitation = flags.get_one::<String>("invitation").cloned().unwrap_or_default();
@@ -288,6 +307,10 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         disk_key::ensure_new(folder)?;
     }
     let unfinished = joining::ticket(folder)?;
+    let joins_as_agent = flags.get_flag("agent");
+    if unfinished.is_some() || Identity::has_started(folder)? || is_agent(folder) {
+        ensure_same_role(folder, joins_as_agent)?;
+    }
     let known = unfinished.clone().or_else(|| TicketFile::read(folder));
     // The release of a restored cluster changes its id.
     let era = |ticket: &ClusterTicket| ticket.identity.as_ref().map(|it| (it.root, it.epoch.era));
@@ -312,9 +335,13 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         if is_repeated && unfinished.is_none() {
             return Ok(Arrival::Returning);
         }
-        match joining::redeem(folder, &superseded::key_for(folder, &members)?, (&members, secret))
-            .await
-        {
+        // An agent cannot set its old data aside, so it does not follow into a later era under a new key.
+        let key = if joins_as_agent {
+            Identity::key(folder)?
+        } else {
+            superseded::key_for(folder, &members)?
+        };
+        match joining::redeem(folder, &key, (&members, secret), joins_as_agent).await {
             Err(error) if !is_ours => Err(error),
             Err(_) if unfinished.is_none() => Ok(Arrival::Returning),
             // An earlier attempt may have made the node a member. An unfinished start finds that out.
@@ -369,6 +396,9 @@ impl Setup {
                 .to_owned(),
             Arrival::First => first_login::finish(data, sudo, false).await?,
             Arrival::Restored => first_login::finish(data, sudo, true).await? + QUIET,
+            Arrival::Invited if is_agent(data) => {
+                "This machine is an agent of the cluster. See all machines with: aspen cluster status\n".to_owned()
+            }
             Arrival::Invited => "This machine is a member of the cluster. The cluster has three voters once it has three \
                       members, and five once it has five. See them with: aspen cluster status\n"
                 .to_owned(),

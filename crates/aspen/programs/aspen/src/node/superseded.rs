@@ -109,12 +109,12 @@ async fn invite_itself(folder: &Path, ticket: &ClusterTicket) -> Result<(), RunE
         |why: &str| RunError::Unfinished(format!("cannot join the recovered cluster: {why}"));
     let key = Identity::key(folder)?;
     let client = setup::connect_as_node(&key, ticket, "recover").map_err(|why| refused(&why))?;
-    let created = client.send(CreateInvitation { ttl_seconds: 600 }).await;
+    let created = client.send(CreateInvitation { ttl_seconds: 600, is_for_agent: false }).await;
     client.shutdown().await;
     let text = created.map_err(|error| refused(&error.message))?.text;
     let parts = ClusterTicket::split(INVITE, text.expose()).and_then(Result::ok);
     let (_, secret) = parts.ok_or_else(|| refused("its invitation is damaged"))?;
-    joining::redeem(folder, &key_for(folder, ticket)?, (ticket, secret)).await
+    joining::redeem(folder, &key_for(folder, ticket)?, (ticket, secret), false).await
 }
 
 fn move_old_data(folder: &Path, era: u64) -> io::Result<()> {

@@ -188,6 +188,8 @@ const COMMANDS: &[(&str, i32)] = &[
     ("rpc ls", 0),
     ("channel ls", 0),
     ("quota ls", 0),
+    ("bench kv --time 10ms --clients 2", 0),
+    ("bench log --time 10ms --clients 2", 0),
     ("rpc call none.hello", NOT_FOUND),
     ("rpc stream none.hello", NOT_FOUND),
     ("admin cordon --node 9", NOT_FOUND),
@@ -454,6 +456,7 @@ const COMMANDS: &[(&str, i32)] = &[
 const OFFLINE: &[&str] = &[
     "dev",
     "import",
+    "bench s3",
     "init",
     "join",
     "start",

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 /// Requests that each valid token may send. Their handlers check no rights. `OpenLogs` without intents is
 /// another: its list of rights is empty.
-const ANY_TOKEN: [(&str, &str); 32] = [
+const ANY_TOKEN: [(&str, &str); 34] = [
     ("Call", "a ping of a plugin has no data and changes nothing"),
     ("ChangeGrants", "the handler keeps it within the caller's own rights and users"),
     ("CreateConsoleLink", "the link has only the caller's own token"),
+    ("GetAgentMetrics", "counts for monitoring, without keys or values"),
     ("GetClusterState", "clients must find the members"),
     ("GetClusterTicket", "it has the mesh secret only for callers that have shown it"),
     ("GetGrants", "only those of the caller's own users"),
@@ -30,6 +31,7 @@ const ANY_TOKEN: [(&str, &str); 32] = [
     ("GetVerdict", "only without the names of logs, files and daemons"),
     ("LeaseList", "ids and times of leases, without their keys"),
     ("LeaseTimeToLive", "only without the keys of the lease"),
+    ("ListAgents", "commands show the names of machines"),
     ("ListAuthors", "public keys"),
     ("ListPlugins", "callers must find the plugins and their requests"),
     ("ListRoles", "people must know which role to ask for"),

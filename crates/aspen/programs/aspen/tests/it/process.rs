@@ -99,15 +99,14 @@ impl Node {
 
     /// Starts a node in the place of a shell that has done something.
     pub(crate) fn start_after(folder: &Path, shell: &str, flags: &[&str]) -> Self {
-        let mut command = isolated(Path::new("sh"));
-        command.arg("-c").arg(format!("{shell}; exec \"$0\" \"$@\""));
-        command.arg(crate::cli::program()).args(["start", "--data-dir"]).arg(folder).args(flags);
+        let mut command = after(shell);
+        command.args(["start", "--data-dir"]).arg(folder).args(flags);
         Self::spawn(command, folder).unwrap()
     }
 
     /// Starts a new node with `init` or `join`, and waits until that has finished.
-    pub(crate) fn set_up(folder: &Path, words: &[&str]) -> Self {
-        let mut command = aspen();
+    pub(crate) fn set_up(folder: &Path, shell: &str, words: &[&str]) -> Self {
+        let mut command = after(shell);
         let port = first_port(folder).unwrap();
         command.args(words).args(["--bind-port", &port, "--data-dir"]).arg(folder);
         command.env("ASPEN_LOG", "info,openraft=warn,s3s=off,h2=off");
@@ -268,4 +267,11 @@ pub(crate) fn ticket(folder: &Path) -> ClusterTicket {
 /// A client of the node in a data folder.
 pub(crate) fn client(folder: &Path) -> Client {
     Client::connect(&ticket(folder), ClientOptions::default()).unwrap()
+}
+
+/// The program, in the place of a shell that has done something.
+fn after(shell: &str) -> Command {
+    let mut command = isolated(Path::new("sh"));
+    command.arg("-c").arg(format!("{shell}; exec \"$0\" \"$@\"")).arg(crate::cli::program());
+    command
 }

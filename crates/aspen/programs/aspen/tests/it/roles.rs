@@ -83,6 +83,7 @@ impl RequestVisitor for Sender {
 }
 
 fn each_request(sender: &mut Sender) {
+    aspen_api::agents::each_request(sender);
     aspen_api::cluster::each_request(sender);
     aspen_api::kv::each_request(sender);
     aspen_api::lease::each_request(sender);

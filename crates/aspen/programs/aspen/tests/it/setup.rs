@@ -1,6 +1,7 @@
 //! `init`, `join` and `login`, as the documents have them. Each machine is an address of the loopback network.
 
 mod access;
+mod agents;
 mod audit;
 mod deck;
 mod encryption;

@@ -30,11 +30,15 @@ pub(crate) enum ClusterCommand {
     Init,
     /// Print the command with which one more machine joins.
     #[command(after_help = "\
-Anyone with an invitation can become a member, and so can read everything. It works once.
+Anyone with an invitation can become a server, and so can read everything. It works once.
 
-Example:
-  aspen cluster invite")]
+Examples:
+  aspen cluster invite
+  aspen cluster invite --agent    for a machine that only holds files and logs, and runs daemons")]
     Invite {
+        /// Let the machine join only as an agent, which cannot read keys or secrets
+        #[arg(long)]
+        agent: bool,
         /// Time in which it can be used, at most 24h.
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = aspen_command::values::parse_life)]
         expires_in: std::time::Duration,
@@ -75,7 +79,7 @@ Examples:
     /// They may repeat what the old cluster did after the backup. Stop the old cluster first.
     #[command(after_help = "Example:\n  aspen cluster release")]
     Release,
-    /// List the members and their roles.
+    /// List the servers and agents, and their roles.
     #[command(aliases = ["ls", "members"], after_help = "Example:\n  aspen --json cluster status")]
     Status,
     /// Check all members and all data. Exit code 0 only if nothing is wrong.

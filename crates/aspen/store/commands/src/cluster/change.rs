@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use aspen_api::agents::{Agent, RemoveAgent};
 use aspen_api::cluster::{
     AddLearner, ChangeMembership, ClusterMember, ClusterStateResult, ExpungeNode, MembersResult,
     Ping, PromoteLearner, RemoveMember,
@@ -140,6 +141,27 @@ impl<'c> Changer<'c> {
         self.make(request, |nodes| role(nodes, node_id).is_none()).await
     }
 
+    /// Removes one of the `agents`. A thief hands nothing over, so a stolen agent leaves as by force.
+    pub(super) async fn remove_agent(
+        mut self,
+        (agents, node_id): (&[Agent], MemberId),
+        (options, is_stolen): (LeaveOptions, bool),
+    ) -> Result<Outcome, Failure> {
+        let options = LeaveOptions { force: options.force || is_stolen, ..options };
+        self.before = self.before.with_agents(agents);
+        let after = self.without(node_id);
+        if let Some(shown) = self.prepare(&after, options).await? {
+            return Ok(shown);
+        }
+        match self.send(RemoveAgent { node_id, accepts_loss: options.force }).await? {
+            // The agent was listed a moment ago, so an earlier attempt has removed it.
+            Err(error) if error.code != ErrorCode::NotFound => Err(error.into()),
+            Ok(_) | Err(_) => Ok(changed(&after, &self.before.machines, self.is_verbose).and_note(
+                &format!("{} has left, and may be switched off", self.before.name(node_id)),
+            )),
+        }
+    }
+
     pub(super) async fn expunge(
         &self,
         name: &str,
@@ -241,14 +263,7 @@ impl<'c> Changer<'c> {
         request: R,
         is_made: impl Fn(&[ClusterMember]) -> bool,
     ) -> Result<Outcome, Failure> {
-        let sent = tokio::select! {
-            sent = self.repeat(request) => sent,
-            Err(stopped) = aborted_by_signal() => {
-                say("if the members have not changed yet, they stay as they are. See: aspen cluster status");
-                return Err(stopped);
-            }
-        };
-        let error = match sent {
+        let error = match self.send(request).await? {
             Ok(state) => return Ok(self.done(&state).await),
             Err(error) => error,
         };
@@ -272,6 +287,20 @@ impl<'c> Changer<'c> {
             }
         }
         Err(explain(&self.before, error.into()))
+    }
+
+    /// Returns the answer of the cluster, or fails after Ctrl-C.
+    async fn send<R: Request + Clone>(
+        &self,
+        request: R,
+    ) -> Result<Result<R::Reply, ApiError>, Failure> {
+        tokio::select! {
+            sent = self.repeat(request) => Ok(sent),
+            Err(stopped) = aborted_by_signal() => {
+                say("if the members have not changed yet, they stay as they are. See: aspen cluster status");
+                Err(stopped)
+            }
+        }
     }
 
     /// Repeats a request while members hand over their data.

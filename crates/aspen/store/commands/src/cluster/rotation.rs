@@ -6,7 +6,7 @@ use aspen_api::cluster::GetClusterTicket;
 use aspen_api::{ClusterTicket, MemberId};
 use aspen_backup::ClusterAccess;
 use aspen_client::Client;
-use aspen_command::members::known_members;
+use aspen_command::members::{agents, known_members};
 use aspen_command::{Exit, Failure, Outcome};
 use aspen_mesh_secret::{ChangeMeshSecret, EndOldMeshSecret, GetMeshSecret, MeshSecretState};
 use aspen_secrets::{ResealRows, RotateKeys, RotatedKeys};
@@ -24,7 +24,7 @@ async fn lacking(
     client: &Client,
     state: &MeshSecretState,
 ) -> Result<Vec<(MemberId, String)>, Failure> {
-    let told = known_members(client).await?;
+    let told = known_members(client).await?.with_agents(&agents(client).await?);
     let ids = told.state.nodes.iter().map(|node| node.node_id);
     Ok(ids.filter(|id| !state.members.contains(id)).map(|id| (id, told.name(id))).collect())
 }

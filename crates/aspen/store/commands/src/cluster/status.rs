@@ -10,6 +10,7 @@ fn role(node: &ClusterMember) -> &'static str {
     match (node.is_leader, node.is_voter) {
         (true, _) => "leader",
         (false, true) => "voter",
+        (false, false) if node.is_agent() => "agent",
         (false, false) => "learner",
     }
 }
@@ -19,8 +20,17 @@ pub(super) fn status(told: &MembersResult, is_verbose: bool) -> Outcome {
     outcome.json["told_by"] = told.told_by.0.into();
     outcome.json["age_ms"] = told.age_ms.into();
     outcome.json["is_removed"] = told.is_removed.into();
-    let notes: Vec<_> = members::caveat(told).into_iter().chain(outcome.note).collect();
+    let notes: Vec<_> =
+        count(&told.state).into_iter().chain(members::caveat(told)).chain(outcome.note).collect();
     Outcome { note: (!notes.is_empty()).then(|| notes.join("\n")), ..outcome }
+}
+
+/// Such as `3 servers, 27 agents`, if there are agents.
+fn count(state: &ClusterStateResult) -> Option<String> {
+    let agents = state.nodes.iter().filter(|node| node.is_agent()).count();
+    let counted = |count, word| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
+    let servers = counted(state.nodes.len() - agents, "server");
+    (agents > 0).then(|| format!("{servers}, {}", counted(agents, "agent")))
 }
 
 pub(super) fn listed(
@@ -68,7 +78,8 @@ fn held_back(state: &ClusterStateResult, machines: &[Machine]) -> Option<String>
     if wanted <= state.level {
         return None;
     }
-    let holding = state.nodes.iter().filter(|node| node.top_level.is_none_or(|top| top < wanted));
+    let servers = state.nodes.iter().filter(|node| !node.is_agent());
+    let holding = servers.filter(|node| node.top_level.is_none_or(|top| top < wanted));
     let holding: Vec<_> = holding
         .map(|node| match node.top_level {
             Some(top) => format!("{} understands level {top}", member_name(node.node_id, machines)),

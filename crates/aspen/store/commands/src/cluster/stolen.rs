@@ -27,7 +27,7 @@ use super::one_node::ask;
 use super::rotation;
 
 /// Age up to which the credentials of a stolen key are listed for a review, in milliseconds.
-const REVIEW_MS: u64 = 7 * 86_400_000;
+pub(super) const REVIEW_MS: u64 = 7 * 86_400_000;
 /// Looks whether a member has the new keys, and the time between them.
 const LOOKS: (usize, Duration) = (100, Duration::from_millis(100));
 
@@ -249,6 +249,7 @@ pub(super) async fn remove(
     }
     revoke(client, request, options.since.is_none(), printer).await?;
     replace(client, keys, printer).await?;
+    super::agents::warn_of_recent(client, options.since, printer).await?;
     let json = json!({ "status": "success", "node_id": node_id.0, "key": key.to_string() });
     let text = format!("{name} is refused for good, and the cluster's keys are new");
     Ok(Outcome::new(json, text).with_note(format!("{NEXT_STEPS}\n  {AFTER_A_THEFT}")))

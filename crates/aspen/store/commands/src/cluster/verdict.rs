@@ -4,7 +4,7 @@
 use aspen_api::status::{GetVerdict, ListLost};
 use aspen_api::{ErrorCode, MemberId};
 use aspen_client::Client;
-use aspen_command::members::{known_members, member};
+use aspen_command::members::{member, servers_and_agents};
 use aspen_command::{Columns, Exit, Failure, Outcome, columns};
 use net_commands::Printer;
 use net_commands::health::{counted, listed, to_json, to_text};
@@ -41,7 +41,7 @@ pub(super) async fn health(
     let mut ids = Vec::new();
     let mut names = Vec::new();
     if !without.is_empty() {
-        let told = known_members(client).await?;
+        let told = servers_and_agents(client).await?;
         for name in without {
             let id = member(&told, name)?.node_id;
             ids.push(id);

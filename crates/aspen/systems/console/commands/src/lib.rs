@@ -1,5 +1,7 @@
-//! The `aspen console` and `aspen top` commands, which show a cluster in a browser and in a terminal.
+//! The `aspen console` and `aspen top` commands, which show a cluster in a browser and in a terminal, and
+//! `aspen bench`, which measures it.
 
+mod bench;
 mod console;
 mod deck;
 mod tabs;
@@ -27,5 +29,7 @@ pub fn entries() -> Vec<Entry> {
         .examples(
             "Examples:\n  aspen console\n  aspen console --address https://aspen.example.com",
         ),
+        Entry::subcommands("bench", "Measure the speed of your cluster", bench::run)
+            .section(Section::Operation),
     ]
 }

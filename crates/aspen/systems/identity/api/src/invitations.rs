@@ -41,6 +41,8 @@ record! {
         pub expires_ms: u64,
         /// The key of the node that has used it.
         pub used_by: Option<EntityId>,
+        /// Whether it makes only an agent: its creator has said so, or an agent has used it.
+        pub is_for_agent: bool = false,
     }
 
     /// A node that has used an invitation.
@@ -71,6 +73,8 @@ request! {
     pub struct CreateInvitation {
         /// How long it can be used, in seconds; at most a day.
         pub ttl_seconds: u64,
+        /// Whether only an agent can use it.
+        pub is_for_agent: bool = false,
     }
     number: family::INVITATION, 0;
     reply: CreatedInvitation;
@@ -87,13 +91,16 @@ request! {
         pub key: EntityId,
         /// The node's signature of the secret.
         pub signature: Vec<u8> [64],
+        /// Whether the node is to be an agent. Its key can then never become a server by this invitation.
+        pub is_agent: bool = false,
     }
     number: family::INVITATION, 1;
     reply: RedeemedInvitation;
     kind: |_| Kind::Write;
     needs: |_| Needs::Open;
 
-    /// Makes the caller a learner. `UNAUTHORIZED` unless it is a member, or has just used an invitation.
+    /// Makes the caller a learner, or an agent if it has used its invitation as one. `UNAUTHORIZED` unless it
+    /// is a member, or has just used an invitation.
     pub struct EnterCluster {
         /// The node's number.
         pub node_id: MemberId,

@@ -10,14 +10,17 @@ use ureq::Agent;
 use ureq::http::{Request, Response};
 use url::Url;
 
-use crate::limits::{MAX_ANSWER_BYTES, PARALLEL_COPIES};
+use crate::limits::MAX_ANSWER_BYTES;
 
 /// Attempts of a request, and the first and the longest pause between them. They outlast an election.
 const ATTEMPTS: usize = 7;
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
+/// Idle connections that stay open: one for each request that a command may have under way.
+const CONNECTIONS: usize = 256;
+
 /// Parses the address of a server.
-pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
+pub fn parse_url(text: &str) -> Result<Url, String> {
     let url = text.parse::<Url>().ok().filter(|url| ["http", "https"].contains(&url.scheme()));
     url.ok_or_else(|| "write an address that begins with https:// or http://".to_owned())
 }
@@ -43,7 +46,8 @@ impl Http {
             .tls_config(net_objects::client_tls(Some(roots)))
             .http_status_as_error(false)
             .max_redirects(0)
-            .max_idle_connections_per_host(PARALLEL_COPIES)
+            .max_idle_connections(CONNECTIONS)
+            .max_idle_connections_per_host(CONNECTIONS)
             .timeout_connect(Some(Duration::from_secs(10)))
             .timeout_global(Some(Duration::from_secs(600)));
         Ok(Self(config.build().into()))

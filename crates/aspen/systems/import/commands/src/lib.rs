@@ -10,8 +10,11 @@ mod s3;
 mod vault;
 
 use aspen_command::{Entry, Section};
+pub use url::Url;
 
 pub use crate::etcd::{EtcdImport, EtcdOptions, INTERRUPTED};
+pub use crate::http::parse_url;
+pub use crate::s3::OwnBucket;
 
 /// The commands.
 pub fn entries() -> Vec<Entry> {

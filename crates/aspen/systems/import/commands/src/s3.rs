@@ -3,27 +3,24 @@
 
 mod bucket;
 mod copy;
+mod own_bucket;
 
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 
-use aspen_auth::s3::{CreateS3Key, RevokeS3Key};
-use aspen_client::Client;
 use aspen_command::{Exit, Failure, Outcome, Session};
-use aspen_identity::settings::ListSettings;
-use aspen_secrets::GetNodeAuthority;
 use futures_util::{TryStreamExt, stream};
 use net_commands::aborted_by_signal;
 use net_types::Progress;
 use percent_encoding::percent_decode_str;
-use rand_core::{OsRng, RngCore};
-use rusty_s3::{Credentials, Method};
+use rusty_s3::Credentials;
 use serde_json::json;
 use url::Url;
 
-use self::bucket::{Bucket, Object, Parts};
+use self::bucket::{Bucket, Object};
 use self::copy::{Found, Transfer, compare};
+pub use self::own_bucket::OwnBucket;
 use crate::http::{parse_url, read_authorities};
 use crate::limits::{MAX_NAMED_OBJECTS, PARALLEL_COPIES};
 
@@ -74,7 +71,7 @@ struct Counts {
 
 struct Import {
     source: Bucket,
-    target: Bucket,
+    target: OwnBucket,
     prefix: String,
     is_forced: bool,
     progress: Progress,
@@ -82,7 +79,7 @@ struct Import {
 
 impl Import {
     async fn visit(&self, object: &Object, copies: bool) -> Result<Found, Failure> {
-        let found = compare(&self.target, object).await?;
+        let found = compare(&self.target.bucket, object).await?;
         let replaces = match &found {
             Found::Equal | Found::Copied => return Ok(found),
             Found::Other(_) if !self.is_forced => {
@@ -95,7 +92,7 @@ impl Import {
         };
         if copies {
             let Self { source, target, progress, .. } = self;
-            Transfer { source, target, object, replaces, progress }.run().await?;
+            Transfer { source, target: &target.bucket, object, replaces, progress }.run().await?;
         }
         Ok(found)
     }
@@ -146,10 +143,8 @@ impl Import {
 
     async fn run(&self, is_dry: bool, is_quiet: bool) -> Result<Outcome, Failure> {
         self.progress.total.store(self.measure(&self.source).await?.1, Ordering::Relaxed);
-        if !self.target.exists().await? && !is_dry {
-            self.target
-                .send(Method::Put, "", Parts { body: Some("".into()), ..Parts::default() })
-                .await?;
+        if !self.target.bucket.exists().await? && !is_dry {
+            self.target.create().await?;
         }
         let first = net_console::watch(is_quiet, &self.progress, self.pass(!is_dry)).await?;
         let mut lines = Vec::from_iter(
@@ -176,7 +171,7 @@ impl Import {
         lines.push(format!(
             "compared: {by_checksum} equal by checksum, {by_size} by size, {different} different"
         ));
-        let surplus = self.measure(&self.target).await?.0.saturating_sub(last.objects);
+        let surplus = self.measure(&self.target.bucket).await?.0.saturating_sub(last.objects);
         if surplus > 0 {
             lines.push(format!(
                 "objects that only the cluster has: {surplus}. An import deletes nothing"
@@ -190,31 +185,6 @@ impl Import {
             .with("only_here", surplus);
         Ok(if different == 0 { outcome } else { outcome.negative() })
     }
-}
-
-/// The S3 port of a member that answers.
-async fn own_port(client: &Client) -> Result<Url, Failure> {
-    let advice = "pass the address of the cluster's S3 port with --to";
-    let settings = client.send(ListSettings {}).await.map_err(|error| {
-        let failure = Failure::from(error);
-        if failure.exit == Exit::Denied { Failure::usage(advice) } else { failure }
-    })?;
-    let port = settings
-        .settings
-        .iter()
-        .find(|it| it.name == "s3-port")
-        .and_then(|it| it.value.parse().ok());
-    let member = aspen_command::members::addresses(client)
-        .await?
-        .pop()
-        .and_then(|it| it.parse::<Url>().ok());
-    let url =
-        member.zip(port).and_then(|(mut url, port)| url.set_port(Some(port)).ok().map(|()| url));
-    url.ok_or_else(|| {
-        Failure::usage(format!(
-            "{advice}, or open one with `aspen cluster settings set s3-port=9000`"
-        ))
-    })
 }
 
 pub(crate) async fn run(session: &Session, options: Options) -> Result<Outcome, Failure> {
@@ -234,43 +204,20 @@ pub(crate) async fn run(session: &Session, options: Options) -> Result<Outcome, 
     let source = Bucket::new(server, name, &options.region, credentials, &authorities)?;
 
     let client = session.client()?;
-    let port = match options.to {
-        Some(port) => port,
-        None => own_port(client).await?,
-    };
-    let own = if port.scheme() == "https" {
-        client.send(GetNodeAuthority {}).await?.certificate
-    } else {
-        None
-    };
-    let mut random = [0; 40];
-    OsRng.fill_bytes(&mut random);
-    let key = CreateS3Key::new(&random, String::new(), Vec::new());
-    let credentials = Credentials::new(key.id.clone(), key.secret.expose().to_owned());
-    let authorities = format!("{authorities}\n{}", own.unwrap_or_default());
-    let target = Bucket::new(
-        port,
-        options.bucket.as_deref().unwrap_or(name),
-        "us-east-1",
-        credentials,
-        &authorities,
-    )?;
+    let target = options.bucket.as_deref().unwrap_or(name);
     let import = Import {
         source,
-        target,
+        target: OwnBucket::open(client, options.to, target, &authorities).await?,
         prefix: prefix.to_owned(),
         is_forced: options.force,
         progress: Progress::default(),
     };
-
-    client.send(key.clone()).await?;
     let result = tokio::select! {
         result = import.run(options.dry_run, session.globals.json || session.globals.quiet) => result,
         Err(failure) = aborted_by_signal() => Err(failure),
     };
-    if client.send(RevokeS3Key { id: key.id.clone() }).await.is_err() {
-        let note = format!("the import's access key is left: aspen s3 key revoke {}", key.id);
-        return result.map(|outcome| outcome.and_note(&note));
+    match import.target.close(client).await {
+        Ok(()) => result,
+        Err(left) => result.map(|outcome| outcome.and_note(&left.message)),
     }
-    result
 }

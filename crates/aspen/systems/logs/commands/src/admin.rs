@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::agents::OpenAgent;
 use aspen_api::cluster::{ClusterMember, GetMembers};
 use aspen_api::kv::Consistency;
 use aspen_client::Client;
-use aspen_command::members::member;
+use aspen_command::members::{member, servers_and_agents};
 use aspen_command::{Failure, Outcome, Session};
 use aspen_logs::{ClusterLogs, GetAdminKey, Intent, OpenLogs};
 use aspen_table::{AUDIT, Hex};
@@ -84,8 +85,16 @@ async fn admin_key(client: &Client) -> Result<MeshKey, Failure> {
 
 /// A member moves its daemons itself, so it must let the client in. A member that is offline has none.
 pub async fn let_in(client: &Client, member: &net_node::PeerAddr) {
-    let opened = client.send_to(member, OpenLogs { wants: vec![Intent::Operate {}] });
-    let _ = tokio::time::timeout(ANSWER_TIME, opened).await;
+    let open = async {
+        let servers = client.send(GetMembers { asker: None }).await?.state.nodes;
+        if servers.iter().any(|server| server.addr.entity_id == member.entity_id) {
+            client.send_to(member, OpenLogs { wants: vec![Intent::Operate {}] }).await.map(drop)
+        } else {
+            // An agent must not see the token.
+            client.send(OpenAgent { key: member.entity_id }).await.map(drop)
+        }
+    };
+    let _ = tokio::time::timeout(ANSWER_TIME, open).await;
 }
 
 pub(crate) async fn run(session: &Session, arguments: AdminArguments) -> Result<Outcome, Failure> {
@@ -112,7 +121,7 @@ pub(crate) async fn run(session: &Session, arguments: AdminArguments) -> Result<
     let client = session.client()?;
     let mut subject = None;
     if let Some(node) = &session.mesh_options.node {
-        let told = client.send(GetMembers { asker: None }).await?;
+        let told = servers_and_agents(client).await?;
         let ClusterMember { node_id, addr, .. } = member(&told, node)?.clone();
         subject = Some(format!("node-{node_id}"));
         let_in(client, &addr).await;

@@ -8,6 +8,6 @@ mod options;
 mod service;
 
 pub use access::Clients;
-pub use names::{ListId, NAMES, StoreNames, forget_names};
+pub use names::{ListId, NAMES, NAMES_WAIT, StoreNames, forget_names};
 pub use options::options;
 pub use service::LogService;

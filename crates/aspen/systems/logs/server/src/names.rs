@@ -25,7 +25,7 @@ pub const NAMES: Table<(String, String), Listed> =
         .readers(Scope::Logs, |_, log| &log.name)
         .only_if(|_, _, log| !is_internal(&log.name));
 /// Time for which one question waits for a change.
-const WAIT: Duration = Duration::from_secs(60);
+pub const NAMES_WAIT: Duration = Duration::from_secs(60);
 
 /// Tells the id of a cluster's list, once the node knows what it derives from.
 pub type ListId = Arc<dyn Fn() -> BoxFuture<'static, Result<String, ApiError>> + Send + Sync>;
@@ -100,7 +100,7 @@ impl StoreNames {
         let Some(range) = self.rows().await?.range().map_err(failed)? else { return Ok(None) };
         let mut read = ReadChanges {
             consistency: if waits { Consistency::Stale } else { Consistency::Linearizable },
-            wait_ms: if waits { WAIT.as_millis() as u64 } else { 0 },
+            wait_ms: if waits { NAMES_WAIT.as_millis() as u64 } else { 0 },
             should_include_previous: true,
             ..ReadChanges::since(range, Revision(since + 1))
         };

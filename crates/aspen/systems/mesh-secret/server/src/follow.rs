@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use aspen_api::{ApiError, ErrorCode};
+use aspen_api::{ApiError, ErrorCode, MemberId, Revision};
 use aspen_part::{Site, encryption};
 
-use crate::file::MESH_KEY_FILE;
+use net_crypto::SecretLines;
+
+use crate::file::{MESH_KEY_FILE, key_text};
 use crate::rows::{self, Keys};
 
 /// Time after which a failed attempt is repeated.
@@ -25,6 +27,23 @@ pub async fn ensure_followed(site: &Site) -> Result<(), ApiError> {
     } else {
         Err(ApiError::new(ErrorCode::ServiceUnavailable, "this node has just joined"))
     }
+}
+
+/// The secrets for an agent, and their revision: 0 if they never changed. If the agent `has` that revision in
+/// its data folder, it counts as a member that uses them.
+#[net_task::boxed]
+pub async fn secrets_for(
+    site: &Site,
+    agent: MemberId,
+    has: Revision,
+) -> Result<(SecretLines, Revision), ApiError> {
+    let Some(stored) = rows::read(&site.store, &Keys::of(site)).await? else {
+        return Ok((SecretLines::new(key_text(&site.mesh.secrets().current)), Revision(0)));
+    };
+    if has == stored.revision {
+        rows::note(&site.store, agent, has).await?;
+    }
+    Ok((stored.lines, stored.revision))
 }
 
 /// Follows the store. Never returns.

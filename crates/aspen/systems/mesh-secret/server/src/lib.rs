@@ -9,6 +9,6 @@ mod rows;
 mod service;
 
 pub use file::{MESH_KEY_FILE, key_text, read_secrets};
-pub use follow::ensure_followed;
+pub use follow::{ensure_followed, secrets_for};
 pub use rows::store_own_secrets;
 pub use service::{Settings, part};

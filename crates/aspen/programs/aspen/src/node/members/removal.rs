@@ -93,8 +93,8 @@ fn objection(verdict: &Verdict, advice: &str) -> ApiError {
 
 impl Member {
     fn names(&self, members: &[ClusterMember]) -> String {
-        let names: Vec<String> =
-            members.iter().map(|it| self.node.member_name(it.node_id)).collect();
+        let all = self.reach.names();
+        let names: Vec<String> = members.iter().map(|it| all.of(node_id(it))).collect();
         names.join(", ")
     }
 
@@ -106,10 +106,17 @@ impl Member {
         let mut asked = JoinSet::new();
         for member in members {
             let reach = self.reach.clone();
+            let monitor = self.monitor.clone();
             let member = member.clone();
             asked.spawn(async move {
                 // One lost request must not make a member count as dead.
-                let answers = async || reach.ask(&member, Ping {}).await.is_ok();
+                let answers = async || {
+                    if member.is_agent() {
+                        monitor.handover(node_id(&member)).await.is_some()
+                    } else {
+                        reach.ask(&member, Ping {}).await.is_ok()
+                    }
+                };
                 (answers().await || answers().await).then(|| node_id(&member))
             });
         }
@@ -153,8 +160,7 @@ impl Member {
         let mut lines = verdict.lines();
         lines.extend(majority.err().map(|error| error.message.replace("not changed: ", "")));
         let freeze = self.reconciler.conditions().freeze.clone();
-        lines
-            .extend(freeze.map(|it| crate::node::health::names(&self.node).apply(&it.to_string())));
+        lines.extend(freeze.map(|it| self.reach.names().apply(&it.to_string())));
         if lines.is_empty() {
             return Ok(());
         }
@@ -167,7 +173,7 @@ impl Member {
         asked: Arc<Mutex<Instant>>,
     ) -> Result<Instant, ApiError> {
         self.check_majority(&proposal).await?;
-        let (up, silent) = self.sort_out(&self.node.cluster_state().nodes).await;
+        let (up, silent) = self.sort_out(&self.reach.members()).await;
         let leaves =
             |it: &ClusterMember| proposal.leaving.iter().any(|one| one.node_id == it.node_id);
         let givers: Vec<_> = up.into_iter().filter(leaves).collect();
@@ -238,7 +244,7 @@ impl Member {
     }
 
     async fn wait_until_empty(&self, giver: &ClusterMember) -> Result<(), ApiError> {
-        let name = self.node.member_name(giver.node_id);
+        let name = self.reach.names().of(node_id(giver));
         let mut last = (None, Instant::now());
         let mut heard = Instant::now();
         loop {
@@ -263,7 +269,7 @@ impl Member {
                     continue;
                 }
             };
-            let why = crate::node::health::names(&self.node).apply(&why);
+            let why = self.reach.names().apply(&why);
             return Err(refusal(&format!("{name} cannot hand over its data: {why}. {FORCE}")));
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn ensure_readable(folder: &Path) -> Result<(), RunError> {
 }
 
 /// Locks the data folder, and reads or creates the node's identity.
-pub(super) fn open_folder(
+pub(crate) fn open_folder(
     settings: &Settings,
     rebuild: Option<&Rebuild>,
 ) -> Result<Identity, RunError> {

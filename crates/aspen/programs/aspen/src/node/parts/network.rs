@@ -24,7 +24,7 @@ const LOGIN_RENEWAL: Duration = Duration::from_secs(60);
 
 /// Opens the port that is asked for; if none is, the one by which the other members know this node.
 /// If that is taken, perhaps by a copy of this node, whose two votes would count, nothing is opened.
-pub(super) fn bind(
+pub(crate) fn bind(
     known: Option<SocketAddr>,
     identity: &Identity,
     settings: &Settings,
@@ -47,7 +47,7 @@ pub(super) fn bind(
 }
 
 /// Where others reach a node that listens at `local`.
-pub(super) fn advertised(settings: &Settings, local: SocketAddr) -> SocketAddr {
+pub(crate) fn advertised(settings: &Settings, local: SocketAddr) -> SocketAddr {
     match settings.advertised {
         Some(addr) if addr.port() == 0 => SocketAddr::new(addr.ip(), local.port()),
         addr => addr.unwrap_or(local),

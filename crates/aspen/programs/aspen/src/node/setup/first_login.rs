@@ -190,8 +190,9 @@ pub(super) async fn finish(
     let recovery = create_identity(&client, folder, is_restored).await?;
     let mut joins = String::new();
     for _ in 0..2 {
-        let invitation =
-            client.send(CreateInvitation { ttl_seconds: INVITATION_LIFE.as_secs() }).await;
+        let invitation = client
+            .send(CreateInvitation { ttl_seconds: INVITATION_LIFE.as_secs(), is_for_agent: false })
+            .await;
         joins += &format!("  {sudo}aspen join {}\n\n", invitation.map_err(failed)?.text.expose());
     }
     let login = login(&client).await.map_err(failed)?;

@@ -53,13 +53,13 @@ impl StatusService {
     async fn judge(&self, request: GetVerdict) -> Result<StatusResult, ApiError> {
         let cluster = self.cluster()?;
         let GetVerdict { has_names, without, is_for_good } = request;
-        let members = cluster.reach.node.members();
-        if members.is_removed {
+        if cluster.reach.node.members().is_removed {
             let text = "this node was removed from the cluster. Take a new ticket from a member";
             return Err(ApiError::new(ErrorCode::ServiceUnavailable, text));
         }
+        let members = cluster.reach.members();
         let node = |id: &MemberId| {
-            let member = members.state.nodes.iter().find(|member| member.node_id == *id);
+            let member = members.iter().find(|member| member.node_id == *id);
             let missing =
                 || ApiError::new(ErrorCode::NotFound, format!("node {id} is not a member"));
             member.map(|member| member.addr.entity_id.node_id().0).ok_or_else(missing)

@@ -14,15 +14,16 @@ use aspen_api::{ApiError, ErrorCode, MemberId, Request, RequestFrame, RequestId,
 use aspen_cluster::ClusterNode;
 use aspen_coordination_server::{Survey, survey};
 use aspen_plugin_api::requests::GetPluginStates;
-use net_health::{Question, Verdict};
+use net_health::{Names, Question, Verdict};
 use net_host::health::Monitor;
 use net_node::{CallOptions, MeshNode, ServiceName};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::report::{LocalState, MemberReply, Observation, PollHistory};
+use super::report::{LocalState, MemberReply, Observation, PollHistory, of_agents};
 use super::sample::Sample;
 use super::work::work;
+use crate::node::agents::Agents;
 
 /// Time for which a look serves later viewers.
 pub(super) const FRESH: Duration = Duration::from_secs(1);
@@ -41,6 +42,7 @@ const MAX_ASKED: usize = 100;
 #[derive(Clone)]
 pub(crate) struct ClusterAccess {
     pub(crate) node: ClusterNode,
+    pub(crate) agents: Agents,
     pub(crate) mesh: MeshNode,
     /// The node's own services.
     pub(crate) own: Services,
@@ -115,7 +117,8 @@ impl Cluster {
             tokio::time::timeout(POLL_TIMEOUT, work(&self.reach.own, self.reach.node.wall().0))
                 .await;
         let look = Observation { facts: &facts, answers: &answers, earlier: &last.earlier };
-        let status = ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() };
+        let mut status = ClusterStatus { work: work.ok().and_then(Result::ok), ..look.report() };
+        status.summary += &of_agents(&self.reach.agents.node_ids(), &verdict);
         let report = Arc::new((status, verdict));
         last.keep(samples(answers));
         last.report = Some((Instant::now(), report.clone()));
@@ -128,6 +131,16 @@ fn samples(answers: HashMap<MemberId, MemberReply>) -> HashMap<MemberId, Sample>
 }
 
 impl ClusterAccess {
+    /// All servers and agents.
+    pub(crate) fn members(&self) -> Vec<ClusterMember> {
+        self.agents.with_servers(&self.node).0
+    }
+
+    /// The names of all servers and agents.
+    pub(crate) fn names(&self) -> Names {
+        crate::node::health::names(&self.node, &self.agents)
+    }
+
     /// Asks all members at the same time.
     async fn ask_all(&self, members: &[ClusterMember]) -> HashMap<MemberId, MemberReply> {
         let mut asked = JoinSet::new();

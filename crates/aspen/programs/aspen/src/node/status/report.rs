@@ -13,6 +13,7 @@ use aspen_api::{LogTime, MemberId};
 use aspen_coordination_server::{Counted, Survey};
 use aspen_plugin_api::requests::PluginStatus as Plugin;
 use net_health::{Status, Verdict};
+use net_node::NodeId;
 
 use super::buckets::Buckets;
 use super::sample::{Follower, Sample};
@@ -192,6 +193,15 @@ impl Observation<'_> {
             Some(leader) => format!("{up} of {all} {nodes} {are} up, {leader} leads"),
             None => format!("{up} of {all} {nodes} {are} up, but none leads"),
         }
+    }
+}
+
+/// The end of the summary of a cluster with agents.
+pub(super) fn of_agents(agents: &[NodeId], verdict: &Verdict) -> String {
+    let up = verdict.nodes.iter().filter(|it| it.is_up && agents.contains(&NodeId(it.node)));
+    match agents.len() {
+        0 => String::new(),
+        all => format!("; agents that are up: {} of {all}", up.count()),
     }
 }
 

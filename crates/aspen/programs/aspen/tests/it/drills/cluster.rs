@@ -89,10 +89,20 @@ impl Cluster {
     fn set_up(&self, id: u64, words: &[&str]) {
         let flags = self.flags_of(id);
         let flags = flags.iter().map(String::as_str).chain(["--host", "127.0.0.1"]);
-        self.keep(
-            id,
-            Node::set_up(&self.data(id), &words.iter().copied().chain(flags).collect::<Vec<_>>()),
-        );
+        let words: Vec<_> = words.iter().copied().chain(flags).collect();
+        let shell = self.shells.nodes.get(&id).map_or(":", String::as_str);
+        self.keep(id, Node::set_up(&self.data(id), shell, &words));
+    }
+
+    /// Adds an agent to a cluster from `init`. Agents read no secrets, so it gets the credentials that probes
+    /// have left in their folders as variables.
+    pub(super) fn add_agent(&mut self, id: u64, zone: u64) {
+        let invitation = self.admin("cluster invite --agent");
+        let invitation = invitation["invitation"].as_str().unwrap();
+        let files = format!("{}/probes/*/credentials", self.folder.display());
+        let shell = format!("set -a; for file in {files}; do [ ! -e $file ] || . $file; done");
+        self.shells.nodes.insert(id, shell);
+        self.set_up(id, &["join", invitation, "--agent", "--zone", &zone.to_string()]);
     }
 
     fn has_guests(&self) -> bool {
@@ -140,7 +150,8 @@ impl Cluster {
 
     fn keep(&self, id: u64, mut node: Node) {
         node.log_to(&self.data(id).with_extension("log"));
-        self.running().insert(id, Running { node, takes_clients: true });
+        let takes_clients = !self.data(id).join("agent").exists();
+        self.running().insert(id, Running { node, takes_clients });
     }
 
     /// Starts a node that was killed.

@@ -3,6 +3,7 @@
 //! A drill names no system, and a probe names no drill. `docs/design/drills.md` says how to add either.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a drill reports what it has seen")]
 
+mod agents;
 mod backup;
 mod cluster;
 mod faults;

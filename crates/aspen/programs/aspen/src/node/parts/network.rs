@@ -10,6 +10,7 @@ use aspen_cluster::{ClusterNode, Refused};
 use net_node::{BindError, EntityKeypair, MeshConfig, MeshNode, PeerAddr};
 use tokio::task::JoinHandle;
 
+use crate::node::agents::process::is_agent;
 use crate::node::cluster_identity::SharedIdentity;
 use crate::node::host;
 use crate::node::identity::{Identity, random};
@@ -32,8 +33,11 @@ pub(crate) fn bind(
     // Elsewhere a caller without a token may do everything.
     let guest_services = host::guest_services(settings.tokens.is_required);
     let asked = settings.bind;
+    // Clients wait on idle sessions with servers, and must notice at once when a server dies.
+    let may_idle = is_agent(&settings.data_dir);
     let open = |addr| {
-        let config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
+        let mut config = MeshConfig::new(identity.keypair.clone(), identity.secrets.clone(), addr);
+        config.endpoint.may_idle = may_idle;
         let public_addrs = settings.advertised.into_iter().filter(|it| it.port() != 0).collect();
         MeshNode::bind(MeshConfig { discovers: true, public_addrs, guest_services, ..config })
     };

@@ -70,8 +70,17 @@ pub fn member<'t>(told: &'t MembersResult, name: &str) -> Result<&'t ClusterMemb
 }
 
 fn unknown(told: &MembersResult, name: &str) -> Failure {
-    let names: Vec<String> = told.state.nodes.iter().map(|node| told.name(node.node_id)).collect();
-    Failure::not_found(format!("{name} is not a member; the members are {}", names.join(", ")))
+    let ids = || told.state.nodes.iter().map(|node| node.node_id);
+    let list =
+        |ids: Vec<MemberId>| Vec::from_iter(ids.into_iter().map(|id| told.name(id))).join(", ");
+    let on_machine: Vec<MemberId> = ids().filter(|id| told.machine(*id) == Some(name)).collect();
+    if on_machine.len() > 1 {
+        return Failure::usage(format!(
+            "several members run on {name}. Name one: {}",
+            list(on_machine)
+        ));
+    }
+    Failure::not_found(format!("{name} is not a member; the members are {}", list(ids().collect())))
 }
 
 /// The names of the members, by their node ids.

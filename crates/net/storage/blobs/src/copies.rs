@@ -165,7 +165,7 @@ impl Peers {
     }
 
     /// Has as many nodes store a blob as its names ask for, once this node has it. Returns all that have it
-    /// then, and why others do not.
+    /// then, and why others do not. A cordoned node counts only if too few others take the blob.
     pub(crate) async fn spread(
         &self,
         record: &Record,
@@ -175,7 +175,7 @@ impl Peers {
         let mut doubtful = self.doubtful();
         let conditions = self.reconciler.conditions();
         let wanted = copies(record.wanted(), &conditions);
-        let mut held: Vec<NodeId> = (!self.is_leaving()).then(|| self.own()).into_iter().collect();
+        let mut held = Vec::from_iter(conditions.takes_work(self.own()).then(|| self.own()));
         let mut chosen = held.clone();
         let mut copying = FuturesUnordered::new();
         let mut last = None;
@@ -212,13 +212,17 @@ impl Peers {
                     doubtful.retain(|node| !held.contains(node));
                     (std::mem::take(&mut doubtful), Standing::Steady)
                 }
-                None => return (held, last),
+                None => break,
             };
             for node in nodes {
                 chosen.retain(|other| *other != node);
                 topology.nodes.entry(node).and_modify(|it| it.standing = standing);
             }
         }
+        if held.len() < wanted && !held.contains(&self.own()) && !self.is_leaving() {
+            held.push(self.own());
+        }
+        (held, last)
     }
 
     /// Tells a node that wants to give a blob up what this node keeps of it. Takes over its names first.

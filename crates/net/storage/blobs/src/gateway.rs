@@ -9,10 +9,12 @@ use net_node::NodeId;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
-use crate::layout::check_fit;
+use crate::layout::{Layout, check_fit};
 use crate::limits::MAX_BLOB_REPLICAS;
 use crate::peers::Peers;
-use crate::protocol::{BlobResult, Get, Keep, Listed, NodeResults, PAGE, Release, SetPolicy};
+use crate::protocol::{
+    BlobResult, Get, Keep, Leave, Listed, NodeResults, PAGE, Release, SetPolicy,
+};
 use crate::quotas::Charge;
 use crate::record::{Name, Record};
 use crate::roster::absence;
@@ -132,7 +134,16 @@ async fn keep_once(
         let why = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
         return Err(BlobError::TooFewReplicas { have: held.len(), need, why });
     }
-    Ok(held.into_iter().map(|node| node.0).collect())
+    let nodes: Vec<u64> = held.iter().map(|node| node.0).collect();
+    // All uploads may come through a cordoned node, and nothing would move them away later.
+    if !held.contains(&peers.own()) && !peers.is_leaving() {
+        let layout = Layout::Copies(nodes.len());
+        let leave = Leave { record, layout, others: nodes.clone(), into: None };
+        if let Err(error) = peers.leave(leave).await {
+            tracing::warn!(target: "net::blobs", %blob, %error, "cannot remove an extra copy");
+        }
+    }
+    Ok(nodes)
 }
 
 /// The copies that an upload needs if its caller names no number: most of those that the nodes can store,

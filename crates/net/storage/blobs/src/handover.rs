@@ -107,7 +107,7 @@ impl HandoverTask {
         let kept = || records.iter().filter(|record| record.wanted() > 0);
         let blobs = kept().map(|record| record.hash).collect();
         let view = peers.view();
-        let (found, is_complete) = peers.census(blobs, peers.nodes(), &view).await?;
+        let (found, is_complete) = peers.census(blobs, peers.present(), &view).await?;
         if !is_complete && !found.is_empty() {
             return Err(BlobError::Unreachable(
                 "a node does not tell which blobs it has".to_owned(),

@@ -21,7 +21,7 @@ use aspen_api::cluster::{ClusterMember, Machine};
 use aspen_api::kv::Consistency;
 use aspen_cluster::ClusterNode;
 use aspen_table::{AnyStore, Column, Table};
-use net_node::NodeId;
+use net_node::{MeshNode, NodeId};
 use net_types::EntityId;
 pub(crate) use service::AgentService;
 use tokio::sync::watch;
@@ -67,11 +67,16 @@ impl Agents {
         }
     }
 
-    /// Follows the store. Never returns.
-    pub(crate) async fn follow(self, store: AnyStore) {
+    /// Follows the store, and keeps the agents in the mesh's address book. The mesh then remembers which of them
+    /// are down, so calls to those fail quickly. Never returns.
+    pub(crate) async fn follow(self, store: AnyStore, mesh: MeshNode) {
         let mut agents = AGENTS.watch(&store).consistency(Consistency::Stale);
         let mut leaving = LEAVING.watch(&store).consistency(Consistency::Stale);
+        let mut known = Vec::new();
         loop {
+            let before = std::mem::replace(&mut known, self.node_ids());
+            before.into_iter().filter(|id| !known.contains(id)).for_each(|id| mesh.remove_peer(id));
+            self.0.borrow().iter().for_each(|agent| mesh.add_peer(agent.addr.clone()));
             tokio::select! {
                 () = agents.changed() => {}
                 () = leaving.changed() => {}

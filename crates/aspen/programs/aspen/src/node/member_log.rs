@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aspen_api::MemberId;
-use aspen_api::cluster::{ClusterMember, Machine, Ping, with_member_names};
+use aspen_api::cluster::{ClusterMember, Machine, Ping, member_name, with_member_names};
 use net_health::Names;
 use tokio::task::JoinSet;
 
@@ -24,13 +24,13 @@ pub(crate) async fn follow(reach: ClusterAccess) {
     let mut misses = BTreeMap::<MemberId, u32>::new();
     let mut known = (Names::default(), Vec::new());
     loop {
-        let mut members = reach.node.cluster_state().nodes;
-        let current = (reach.names(), reach.node.machines(&members));
+        let (mut members, machines) = reach.agents.with_servers(&reach.node);
+        let current = (reach.names(), machines);
         if current != known {
             use_names(current.clone());
             known = current;
         }
-        // Only the leader needs a session with each learner.
+        // Only the leader needs a session with each learner and agent.
         let is_leader = reach.node.is_leader();
         members.retain(|it| it.node_id != reach.node.member_id() && (it.is_voter || is_leader));
         misses.retain(|id, _| members.iter().any(|member| member.node_id == *id));
@@ -40,7 +40,7 @@ pub(crate) async fn follow(reach: ClusterAccess) {
             let count = misses.entry(member.node_id).or_default();
             let was_offline = *count >= MAX_MISSES;
             *count = if answers { 0 } else { count.saturating_add(1) };
-            let name = || reach.node.member_name(member.node_id);
+            let name = || member_name(member.node_id, &known.1);
             if *count == MAX_MISSES {
                 tracing::warn!("{} has stopped answering. See: aspen cluster health", name());
             } else if answers && was_offline {
@@ -61,9 +61,19 @@ async fn silent(reach: &ClusterAccess, members: &[ClusterMember]) -> BTreeSet<Me
     let mut asked = JoinSet::new();
     for member in members.iter().filter(|member| !is_live(member)).cloned() {
         let reach = reach.clone();
-        asked.spawn(async move { reach.ask(&member, Ping {}).await.err().map(|_| member.node_id) });
+        asked.spawn(async move { (!answers(&reach, &member).await).then_some(member.node_id) });
     }
     asked.join_all().await.into_iter().flatten().collect()
+}
+
+async fn answers(reach: &ClusterAccess, member: &ClusterMember) -> bool {
+    if !member.is_agent() {
+        return reach.ask(member, Ping {}).await.is_ok();
+    }
+    // An agent takes no requests of clients.
+    let (mesh, id) = (&reach.mesh, member.addr.entity_id.node_id());
+    !mesh.is_silent(id)
+        && mesh.while_alive(id, mesh.connect(&member.addr)).await.is_some_and(|it| it.is_ok())
 }
 
 /// Has the log show names in place of the node ids and the numbers of members.

@@ -196,7 +196,7 @@ impl Parts {
         work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
         work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
         work.spawn(member.clone().keep_voters(site.clone()));
-        work.spawn(member.reach.agents.clone().follow(site.store.clone()));
+        work.spawn(member.reach.agents.clone().follow(site.store.clone(), site.mesh.clone()));
         work.spawn(member.follow());
         work.spawn(member_log);
         follow_tokens(&node, &mut work);

@@ -116,7 +116,7 @@ async fn recover_folder(folder: PathBuf, arguments: RecoverArguments) -> Result<
         last_index = recovered.last.index,
         "the node is a cluster of one now: it holds every entry up to its last index, and what other \
          members acknowledged after that is lost. {next}. Once the node \
-         runs, run `aspen cluster lost`"
+         runs, run `aspen cluster lost`. If the cluster has agents, also run `aspen log recover --all`"
     );
     Ok(())
 }

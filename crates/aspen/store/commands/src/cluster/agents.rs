@@ -3,7 +3,7 @@
 use aspen_api::agents::{Agent, GetAgentMetrics};
 use aspen_api::cluster::GetTime;
 use aspen_client::Client;
-use aspen_command::members::{agents, member, servers_and_agents};
+use aspen_command::members::{self, agents, servers_and_agents};
 use aspen_command::show::shown_time;
 use aspen_command::{Failure, Outcome, Session};
 use net_commands::Printer;
@@ -32,13 +32,15 @@ fn subject(command: &ClusterCommand) -> Option<&str> {
     }
 }
 
-/// The agent with a name, and all agents. A failure is left to the command for servers, which may need less
-/// to work.
-async fn find(client: &Client, name: &str) -> Option<(Agent, Vec<Agent>)> {
-    let all = agents(client).await.ok().filter(|all| !all.is_empty())?;
-    let told = servers_and_agents(client).await.ok()?;
-    let id = member(&told, name).ok()?.node_id;
-    Some((all.iter().find(|agent| agent.node_id == id)?.clone(), all))
+/// The agent with a name, and all agents. Fails if no member has the name. If the cluster does not answer, the
+/// command for servers is tried, which may need less to work.
+async fn find(client: &Client, name: &str) -> Result<Option<(Agent, Vec<Agent>)>, Failure> {
+    let Some(all) = agents(client).await.ok().filter(|all| !all.is_empty()) else {
+        return Ok(None);
+    };
+    let Ok(told) = servers_and_agents(client).await else { return Ok(None) };
+    let id = members::find(&told, name)?;
+    Ok(all.iter().find(|agent| agent.node_id == id).cloned().map(|agent| (agent, all)))
 }
 
 /// Runs a command if it names an agent.
@@ -48,7 +50,7 @@ pub(super) async fn run(
 ) -> Result<Option<Outcome>, Failure> {
     let client = session.client()?;
     let Some(name) = subject(command) else { return Ok(None) };
-    let Some((agent, all)) = find(client, name).await else { return Ok(None) };
+    let Some((agent, all)) = find(client, name).await? else { return Ok(None) };
     let (options, is_stolen) = match command {
         ClusterCommand::Remove { options, theft, .. } => (*options, theft.stolen),
         // An agent returns only with a new invitation.
@@ -73,7 +75,8 @@ pub(super) async fn run(
     }
     rotation::replace_secret(client).await.map_err(|failure| {
         let message = format!(
-            "{name} is removed, but still knows the mesh secret: {}. Then run `aspen cluster rotate-secret`",
+            "{name} is removed, but still knows the mesh secret: {}. Then run `aspen cluster rotate-secret \
+             --finish`, and rotate the secret once more",
             failure.message
         );
         Failure { message, ..failure }

@@ -19,12 +19,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Time for this machine's ticket file to follow.
 const TICKET_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The members that do not use the present secret.
+/// The servers that do not use the present secret. An agent that misses it gets it later, as a guest.
 async fn lacking(
     client: &Client,
     state: &MeshSecretState,
 ) -> Result<Vec<(MemberId, String)>, Failure> {
-    let told = known_members(client).await?.with_agents(&agents(client).await?);
+    let told = known_members(client).await?;
     let ids = told.state.nodes.iter().map(|node| node.node_id);
     Ok(ids.filter(|id| !state.members.contains(id)).map(|id| (id, told.name(id))).collect())
 }
@@ -43,7 +43,11 @@ pub(super) async fn begin(client: &Client) -> Result<Outcome, Failure> {
     let mut state = client.send(ChangeMeshSecret {}).await?;
     let mut missing = lacking(client, &state).await?;
     let end = tokio::time::Instant::now() + WAIT_TIMEOUT;
-    while !missing.is_empty() && tokio::time::Instant::now() < end {
+    // Agents that are up would lose their sessions with the old secret.
+    let agents = agents(client).await?;
+    let has_agents =
+        |state: &MeshSecretState| agents.iter().all(|it| state.members.contains(&it.node_id));
+    while !(missing.is_empty() && has_agents(&state)) && tokio::time::Instant::now() < end {
         tokio::time::sleep(INTERVAL).await;
         state = client.send(GetMeshSecret {}).await?;
         missing = lacking(client, &state).await?;

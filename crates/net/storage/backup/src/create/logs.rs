@@ -128,15 +128,17 @@ impl Reading<'_> {
                 return Err(LogsError::Replaced { name: manifest.name.clone() }.into());
             }
             let end = log.end().await?;
-            let manifest = definition(log.status().await?.log);
-            Ok((saved.is_continued_by(&log, end).await?, log, end, manifest))
+            // The status asks every replica, and waits for those that are down.
+            let told =
+                if manifest.format == 0 { Some(definition(log.status().await?.log)) } else { None };
+            Ok((saved.is_continued_by(&log, end).await?, log, end, told))
         };
         let opened = open.await;
         let mut copy = Copy { log: None, saved, is_removed: false };
         let Some((is_continued, log, end, told)) = self.attempt(&mut copy, opened).await? else {
             return Ok((copy, 0));
         };
-        let manifest = if manifest.format == 0 { told } else { manifest };
+        let manifest = told.unwrap_or(manifest);
         copy.saved =
             SavedLog { manifest, ..if is_continued { copy.saved } else { SavedLog::default() } };
         copy.saved.trim(first.min(end));

@@ -88,7 +88,10 @@ impl Follower {
                     // An election ends before the pauses are long.
                     let pause = backoff.pause();
                     if pause > RETRY.1 / 2 && !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!("cannot follow the servers; retrying: {why}");
+                        tracing::warn!(
+                            "cannot follow the servers; retrying: {why}. If all servers were replaced, \
+                             run `aspen join --agent` again"
+                        );
                     }
                     tokio::join!(tokio::time::sleep(pause), self.link.search(&self.ticket));
                 }

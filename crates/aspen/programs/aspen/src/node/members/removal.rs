@@ -177,10 +177,12 @@ impl Member {
         let leaves =
             |it: &ClusterMember| proposal.leaving.iter().any(|one| one.node_id == it.node_id);
         let givers: Vec<_> = up.into_iter().filter(leaves).collect();
-        let missing: Vec<_> = silent.into_iter().filter(|member| !leaves(member)).collect();
+        // Among many agents, one is often off. The surveys below find data that depends on it.
+        let missing: Vec<_> =
+            silent.into_iter().filter(|it| !leaves(it) && !it.is_agent()).collect();
         if !givers.is_empty() && !missing.is_empty() {
             return Err(refusal(&format!(
-                "all members that stay must answer during a handover. Start these, or remove them first: {}",
+                "all servers that stay must answer during a handover. Start these, or remove them first: {}",
                 self.names(&missing)
             )));
         }

@@ -83,26 +83,33 @@ fn agents_hold_data_and_run_daemons_until_they_hand_them_over() {
         let shown = || server.eventually("daemon show count")["machine"].clone();
         until("the daemon on the agent", || (shown() == *agent.host).then_some(()));
     };
-    server.eventually(&format!("admin cordon --node {}", second.host));
+    server.eventually(&format!("admin drain --force --node {}", second.host));
     server.eventually(&format!("admin drain --force --node {}", server.host));
     runs_on(&first);
     server.eventually(&format!("admin uncordon --node {}", second.host));
+    assert!(server.cli("cluster remove nobody").stderr.contains(&second.host));
+    // The upload passes through the cordoned server.
+    fs::write(server.path("passing"), "other contents").unwrap();
+    let passing = server.eventually("blob put passing --replicas 2")["hash"].clone();
+    let passing = passing.as_str().unwrap();
+    let shown = server.eventually(&format!("blob show {passing}"));
+    assert_eq!(shown["nodes"].as_array().unwrap().len(), 2, "{shown}");
+    assert_eq!(server.cli(&format!("blob get {passing}")).text(), "other contents");
     server.eventually(&format!("admin drain --node {}", first.host));
     runs_on(&second);
     for machine in [&server, &first] {
         server.eventually(&format!("admin uncordon --node {}", machine.host));
     }
 
-    // An agent that is off is a fault, and holds up the end of the old mesh secret.
+    // An agent that is off is a fault, and gets a new mesh secret when it returns.
     server.eventually("cluster health");
     assert!(server.cli("top --once").text().contains("agents that are up: 2 of 2"));
     first.kill();
     until("the fault", || server.cli("cluster health").text().contains(&first.host).then_some(()));
     server.json("cluster rotate-secret");
-    assert!(server.cli("cluster rotate-secret --finish").stderr.contains(&first.host));
+    server.eventually("cluster rotate-secret --finish");
     first.refuses(&["join", &invitation], "belongs to an agent");
     first.spawn(&[]);
-    server.eventually("cluster rotate-secret --finish");
     server.eventually("cluster health");
 
     for log in ["in", "out"] {
@@ -115,6 +122,31 @@ fn agents_hold_data_and_run_daemons_until_they_hand_them_over() {
     let counted = || server.cli("log tail out --from 0 --end").text() == "1\n2\n";
     until("the second count", || counted().then_some(()));
     assert_eq!(server.cli(&format!("blob get {hash}")).text(), "contents");
+}
+
+#[test]
+fn an_agent_that_is_off_does_not_hold_up_the_removal_of_another() {
+    let mut server = Machine::new();
+    server.init(&[]);
+    let mut agents = [(); 4].map(|()| Machine::new());
+    let join = |agent: &mut Machine| {
+        agent.join_as_agent(&server.text("cluster invite --agent", "invitation"));
+        server.wait_for_agent(agent);
+    };
+    let [leaving, off, others @ ..] = &mut agents;
+    join(leaving);
+    join(off);
+    fs::write(server.path("file"), "contents").unwrap();
+    let hash = server.eventually("blob put file --replicas 3")["hash"].as_str().unwrap().to_owned();
+    server.eventually("log create events --replicas 3");
+    server.eventually("log append events one");
+    others.iter_mut().for_each(join);
+    off.kill();
+    server.eventually(&format!("cluster remove {}", leaving.host));
+    assert_eq!(leaving.end(), Some(2));
+    let shown = server.eventually(&format!("blob show {hash}"));
+    assert_eq!(shown["nodes"].as_array().unwrap().len(), 3, "{shown}");
+    server.eventually("log append events two");
 }
 
 #[test]

@@ -243,6 +243,7 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
     drop(signal(SignalKind::hangup()).map_err(RunError::Signal)?);
     let folder = settings.data_dir.clone();
     disk_key::unlock(&folder, settings.disk_key.key_file.as_deref())?;
+    superseded::check(&folder).await?;
     if is_agent(&folder) {
         let mut agent = tokio::select! {
             biased;
@@ -258,7 +259,6 @@ async fn run(settings: Settings, setup: Option<Setup>, pool: Handle) -> Result<(
         agent.stop().await;
         return end;
     }
-    superseded::check(&folder).await?;
     let parts = tokio::select! {
         biased;
         parts = Parts::start(settings, pool) => {

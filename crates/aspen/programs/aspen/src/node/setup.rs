@@ -335,12 +335,7 @@ pub(crate) async fn join(flags: ArgMatches) -> Result<Setup, RunError> {
         if is_repeated && unfinished.is_none() {
             return Ok(Arrival::Returning);
         }
-        // An agent cannot set its old data aside, so it does not follow into a later era under a new key.
-        let key = if joins_as_agent {
-            Identity::key(folder)?
-        } else {
-            superseded::key_for(folder, &members)?
-        };
+        let key = superseded::key_for(folder, &members)?;
         match joining::redeem(folder, &key, (&members, secret), joins_as_agent).await {
             Err(error) if !is_ours => Err(error),
             Err(_) if unfinished.is_none() => Ok(Arrival::Returning),

@@ -22,6 +22,7 @@ use aspen_part::{Site, write_private};
 use net_crypto::EntityKeypair;
 use net_types::PeerAddr;
 
+use crate::node::agents::process::is_agent;
 use crate::node::identity::{Identity, IdentityError, load_key};
 use crate::node::run_error::RunError;
 use crate::node::ticket_file::TicketFile;
@@ -34,7 +35,8 @@ const FILE: &str = "superseded";
 const NEXT_KEY: &str = "joining.key";
 /// How the files begin that a node keeps when it joins a later era. Blobs are named by their contents, so they
 /// are valid in each era.
-const KEPT: [&str; 13] = [
+const KEPT: [&str; 14] = [
+    "agent",
     "before-recovery-",
     "blobs",
     "cluster-",
@@ -147,6 +149,10 @@ pub(crate) async fn check(folder: &Path) -> Result<(), RunError> {
         Some(invited.epoch.era).filter(|era| *era > own.epoch.era)
     };
     if invited_era().is_none() {
+        // An agent follows a recovery with its data. After a restore, it needs an invitation.
+        if is_agent(folder) {
+            return Ok(());
+        }
         // The first peer is the node itself.
         let found = find_members(own, &ticket.peers()[1..], START_TIMEOUT, START_TIMEOUT).await;
         successor(own, &found).map_or(Ok(()), |later| mark(folder, ticket, later))?;

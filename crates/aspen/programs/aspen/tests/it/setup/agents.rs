@@ -150,6 +150,37 @@ fn an_agent_that_is_off_does_not_hold_up_the_removal_of_another() {
 }
 
 #[test]
+fn an_old_agent_brings_no_old_logs_into_a_restored_cluster() {
+    let [mut old, mut new, mut agent] = [(); 3].map(|()| Machine::new());
+    let [invitation, ..] = old.init(&[]);
+    old.give_key(&[&new]);
+    agent.join_as_agent(&invitation);
+    old.wait_for_agent(&agent);
+    old.eventually("log create events --replicas 2");
+    old.eventually("log append events saved");
+    old.eventually(&format!("backup create {}", new.path("backups").display()));
+    old.eventually("log append events after-the-backup");
+    old.kill();
+    agent.kill();
+
+    new.init(&["--restore", "backups", "--recovery-key-file", "key"]);
+    new.eventually("cluster release");
+    new.eventually("log append events restored");
+    let invitation = new.json("cluster invite --agent");
+    agent.join_as_agent(invitation["invitation"].as_str().unwrap());
+    new.wait_for_agent(&agent);
+    let mut grep = std::process::Command::new("grep");
+    let found = grep.args(["-rlF", "after-the-backup"]).arg(agent.data()).output().unwrap();
+    let files = String::from_utf8(found.stdout).unwrap();
+    assert!(
+        !files.is_empty() && files.lines().all(|it| it.contains("before-recovery-")),
+        "{files}"
+    );
+    new.eventually("cluster health");
+    assert_eq!(new.cli("log tail events --from 0 --end").text(), "saved\nrestored\n");
+}
+
+#[test]
 fn the_disk_of_an_agent_signs_no_token_reads_no_key_and_adds_no_node() {
     let [mut server, mut agent] = [(); 2].map(|()| Machine::new());
     let [invitation, ..] = server.init(&[]);

@@ -67,8 +67,8 @@ impl Agents {
         }
     }
 
-    /// Follows the store, and keeps the agents in the mesh's address book. The mesh then remembers which of them
-    /// are down, so calls to those fail quickly. Never returns.
+    /// Follows the store, and keeps the agents in the mesh's address book. The mesh then remembers which of
+    /// them are down, so calls to those fail quickly. Never returns.
     pub(crate) async fn follow(self, store: AnyStore, mesh: MeshNode) {
         let mut agents = AGENTS.watch(&store).consistency(Consistency::Stale);
         let mut leaving = LEAVING.watch(&store).consistency(Consistency::Stale);

@@ -71,7 +71,8 @@ async fn answers(reach: &ClusterAccess, member: &ClusterMember) -> bool {
         return reach.ask(member, Ping {}).await.is_ok();
     }
     // An agent takes no requests of clients.
-    let (mesh, id) = (&reach.mesh, member.addr.entity_id.node_id());
+    let mesh = &reach.mesh;
+    let id = member.addr.entity_id.node_id();
     !mesh.is_silent(id)
         && mesh.while_alive(id, mesh.connect(&member.addr)).await.is_some_and(|it| it.is_ok())
 }

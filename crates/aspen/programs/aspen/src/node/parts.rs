@@ -33,7 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::node::address::{reachable, route_out};
-use crate::node::agents::{AgentService, Agents};
+use crate::node::agents::AgentService;
 use crate::node::host::{self, Clients};
 use crate::node::http::{self, HttpSettings};
 use crate::node::identity::Identity;
@@ -134,40 +134,26 @@ impl Parts {
         let around = ports.iter().map(PortMap::collector).chain([listeners.collector()]).collect();
         let clients = Clients::default();
         let site = site((&settings, cache_folder), &identity, &mesh, &node, pool);
-        let agents = Agents::default();
-        let agent_service = Arc::new(AgentService {
-            site: site.clone(),
-            node: node.clone(),
-            agents: agents.clone(),
-            guard: guard.clone(),
-        });
+        let agent_service = AgentService::new(&site, &node, &guard);
         let all = systems(&settings, &site, &agent_service, &clients)?;
         let WebPart { part, pages: part_pages, listeners: part_listeners } = all;
         site.tables.set(part.tables).map_err(RunError::Tables)?;
         node.find_credentials_in(site.tables.all());
         let whole = Arc::new(StatusService::default());
         let console = ConsoleService::new(&site, whole.clone());
-        let all = part.services.into_iter().chain([
-            whole.clone() as _,
-            console.clone() as _,
-            agent_service.clone() as _,
-        ]);
-        let answers = (all.collect(), part.interceptors);
+        let of_node = [whole.clone() as _, console.clone() as _, agent_service.clone() as _];
+        let answers = (part.services.into_iter().chain(of_node).collect(), part.interceptors);
         let metrics = prometheus::Registry::new();
         let (server, services) = serve(&settings, (&mesh, &node), answers, &metrics, around)?;
         introduce_peers(&settings, &mesh);
         prepare_store(&node, &site, &identity, rebuild.as_ref()).await?;
         site.others.set(&server.services(Origin::Process));
         server.registry().start().await.map_err(RunError::Service)?;
-        let own_services = server.services(Origin::Process);
+        let inner = server.services(Origin::Process);
+        let agents = agent_service.agents.clone();
         // Logs and blobs would take the copies on agents for lost.
         agents.load(&site.store).await;
-        let reach = ClusterAccess {
-            node: node.clone(),
-            agents,
-            mesh: mesh.clone(),
-            own: own_services.clone(),
-        };
+        let reach = ClusterAccess { node: node.clone(), agents, mesh: mesh.clone(), own: inner };
         let mut host = host::open(&site, &reach, &clients, &settings).await?;
         let is_empty = identity.is_forming && rebuild.is_none();
         if let Some(rebuild) = rebuild {
@@ -182,11 +168,11 @@ impl Parts {
         metrics.register(monitor.collector())?;
         whole.begin(Cluster::new(reach.clone(), monitor.clone()));
         let reconciler = host.reconciler().clone();
-        let member_log = crate::node::member_log::follow(reach.clone());
         let member = Arc::new(Member { node: node.clone(), reach, monitor, reconciler });
         guard.begin(&member);
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
+        let own_services = member.reach.own.clone();
         open_listeners(&mut listeners, part_listeners, &settings.http, own, own_services).await?;
         remember_tokens(&folder, &settings.tokens)?;
         let mut work = JoinSet::new();
@@ -195,12 +181,8 @@ impl Parts {
         }
         work.spawn_on(certificates::keep(&site, &settings.http, own.ip()), &site.pool);
         work.spawn_on(console.record(charted(&node, &server, &host)), &site.pool);
-        work.spawn(member.clone().keep_voters(site.clone()));
-        work.spawn(member.reach.agents.clone().follow(site.store.clone(), site.mesh.clone()));
-        work.spawn(member.follow());
-        work.spawn(member_log);
+        follow_members(member, &site, &mut work);
         follow_tokens(&node, &mut work);
-        work.spawn(maintenance::yield_leadership(node.clone(), host.reconciler().clone()));
         work.spawn(cluster_identity::follow(site.clone(), lasting.clone(), own.port()));
         let ticket =
             keep_ticket(TicketFile::of(&settings, &identity, local), &node, &mesh, &lasting)?;
@@ -300,6 +282,15 @@ impl Parts {
         self.mesh.shutdown().await;
         tracing::info!("stopped");
     }
+}
+
+/// Starts the tasks that act on changes of the members.
+fn follow_members(member: Arc<Member>, site: &Site, work: &mut JoinSet<()>) {
+    work.spawn(member.clone().keep_voters(site.clone()));
+    work.spawn(member.reach.agents.clone().follow(site.store.clone(), site.mesh.clone()));
+    work.spawn(crate::node::member_log::follow(member.reach.clone()));
+    work.spawn(maintenance::yield_leadership(member.node.clone(), member.reconciler.clone()));
+    work.spawn(member.follow());
 }
 
 fn is_other_voter(node: &aspen_api::cluster::ClusterMember) -> bool {

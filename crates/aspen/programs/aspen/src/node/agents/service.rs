@@ -67,6 +67,12 @@ fn unavailable(error: impl ToString) -> RpcFailure {
 }
 
 impl AgentService {
+    /// A service that knows no agent yet.
+    pub(crate) fn new(site: &Site, node: &ClusterNode, guard: &Arc<Guard>) -> Arc<Self> {
+        let agents = Agents::default();
+        Arc::new(Self { site: site.clone(), node: node.clone(), agents, guard: guard.clone() })
+    }
+
     /// Makes an agent of a node whose invitation is valid, and ends the invitation.
     pub(crate) async fn add(
         &self,
@@ -125,7 +131,7 @@ impl AgentService {
         self.guard.admit(&caller, proposal, Box::pin(change)).await
     }
 
-    /// The agent gets the verdict on the token, and never the token: whoever has it could use it.
+    /// The agent gets the verdict on the token, and never the token, which it could use itself.
     async fn open(
         self: Arc<Self>,
         caller: Caller,

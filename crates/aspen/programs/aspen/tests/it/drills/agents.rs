@@ -18,7 +18,7 @@ fn five_of_27_agents_and_the_leader_are_killed() {
     let cluster = &drill.cluster;
     for id in NODES {
         cluster.admin(&format!("admin drain --force --node {id}"));
-        cluster.admin(&format!("admin drop-replicas --node {id}"));
+        cluster.admin(&format!("admin drop-replicas --yes --node {id}"));
     }
     drill.write_all();
     let lost: Vec<u64> = agents.step_by(3).take(5).chain([cluster.leader()]).collect();

@@ -87,7 +87,7 @@ fn agents_hold_data_and_run_daemons_until_they_hand_them_over() {
     server.eventually(&format!("admin drain --force --node {}", server.host));
     runs_on(&first);
     server.eventually(&format!("admin uncordon --node {}", second.host));
-    assert!(server.cli("cluster remove nobody").stderr.contains(&second.host));
+    assert!(server.cli("cluster remove unknown").stderr.contains(&second.host));
     // The upload passes through the cordoned server.
     fs::write(server.path("passing"), "other contents").unwrap();
     let passing = server.eventually("blob put passing --replicas 2")["hash"].clone();

@@ -128,7 +128,7 @@ impl Reading<'_> {
                 return Err(LogsError::Replaced { name: manifest.name.clone() }.into());
             }
             let end = log.end().await?;
-            // The status asks every replica, and waits for those that are down.
+            // `Log::status` waits for dead replicas, so only a manifest without a format needs it.
             let told =
                 if manifest.format == 0 { Some(definition(log.status().await?.log)) } else { None };
             Ok((saved.is_continued_by(&log, end).await?, log, end, told))

@@ -16,7 +16,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::limits::{MAX_EVENT_HEADER_BYTES, MAX_EVENT_HEADERS, MAX_EVENT_LABEL_BYTES};
+use crate::limits::{
+    MAX_EVENT_HEADER_BYTES, MAX_EVENT_HEADERS, MAX_EVENT_LABEL_BYTES, MAX_SUBJECT_FILTER_BYTES,
+};
 use crate::schema::{Input, Wire};
 
 const MARKER: [u8; 4] = [0xC1, b'E', b'V', 0xFE];
@@ -116,7 +118,7 @@ fn open_marked(event: Bytes) -> (Option<Arc<Metadata>>, Bytes) {
 }
 
 /// Selects events by their subjects, as in NATS: `*` matches one word, and a final `>` one or more words. The
-/// empty filter matches all events, also those without a subject.
+/// empty filter matches all events, also those without a subject. Spaces separate alternatives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubjectFilter(String);
 
@@ -124,10 +126,9 @@ impl FromStr for SubjectFilter {
     type Err = InvalidMetadata;
 
     fn from_str(text: &str) -> Result<Self, InvalidMetadata> {
-        let mut words = text.strip_suffix(".>").unwrap_or(text).split('.');
-        // `orders*` would silently match nothing.
-        let is_valid = words.all(|it| it == "*" || (is_word(it) && !it.contains(['*', '>'])));
-        if matches!(text, "" | ">") || (is_valid && text.len() <= MAX_EVENT_LABEL_BYTES) {
+        if text.is_empty()
+            || (text.len() <= MAX_SUBJECT_FILTER_BYTES && text.split(' ').all(is_pattern))
+        {
             return Ok(Self(text.to_owned()));
         }
         Err(InvalidMetadata(format!(
@@ -145,19 +146,32 @@ impl SubjectFilter {
 
     /// Whether an event passes.
     pub fn matches(&self, metadata: Option<&Metadata>) -> bool {
-        if self.0.is_empty() {
-            return true;
-        }
-        let mut words = metadata.map_or("", |it| &it.subject).split_terminator('.');
-        for wanted in self.0.split('.') {
-            match words.next() {
-                Some(_) if wanted == ">" => return true,
-                Some(word) if wanted == "*" || wanted == word => {}
-                _ => return false,
-            }
-        }
-        words.next().is_none()
+        self.matches_subject(metadata.map_or("", |it| &it.subject))
     }
+
+    /// Whether an event with this subject passes.
+    pub fn matches_subject(&self, subject: &str) -> bool {
+        self.0.is_empty() || self.0.split(' ').any(|pattern| matches_pattern(pattern, subject))
+    }
+}
+
+fn is_pattern(text: &str) -> bool {
+    let mut words = text.strip_suffix(".>").unwrap_or(text).split('.');
+    // `orders*` would silently match nothing.
+    text == ">" || words.all(|it| it == "*" || (is_word(it) && !it.contains(['*', '>'])))
+}
+
+/// Whether a subject matches one alternative of a [`SubjectFilter`].
+pub fn matches_pattern(pattern: &str, subject: &str) -> bool {
+    let mut words = subject.split_terminator('.');
+    for wanted in pattern.split('.') {
+        match words.next() {
+            Some(_) if wanted == ">" => return true,
+            Some(word) if wanted == "*" || wanted == word => {}
+            _ => return false,
+        }
+    }
+    words.next().is_none()
 }
 
 #[cfg(test)]
@@ -192,6 +206,7 @@ mod tests {
             ("a.>", "00101"),
             ("*.b", "00110"),
             ("a.b", "00100"),
+            ("* a.b", "01100"),
         ] {
             let parsed: SubjectFilter = filter.parse().unwrap();
             let found =
@@ -199,7 +214,7 @@ mod tests {
             assert_eq!(found.concat(), expected, "{filter}");
         }
         assert!(
-            ["a.", ">.a", "a*", "a b", ".>"].iter().all(|it| it.parse::<SubjectFilter>().is_err())
+            ["a.", ">.a", "a*", "a  b", ".>"].iter().all(|it| it.parse::<SubjectFilter>().is_err())
         );
         assert!(["a.", "a.*", ">", "a b"].iter().all(|it| subject(it).validate().is_err()));
     }

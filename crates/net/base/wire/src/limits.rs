@@ -48,6 +48,8 @@ pub const MAX_CALL_WINDOW_CHUNKS: u32 = 65_536;
 
 /// Maximum size in bytes of an event's subject, of its key, and of the name of a header.
 pub const MAX_EVENT_LABEL_BYTES: usize = 255;
+/// Maximum size in bytes of a subject filter with all its alternatives.
+pub const MAX_SUBJECT_FILTER_BYTES: usize = 4 << 10;
 /// Maximum number of headers of an event. They count for the event's size.
 pub const MAX_EVENT_HEADERS: usize = 64;
 /// Maximum size in bytes of the value of such a header.

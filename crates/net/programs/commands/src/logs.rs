@@ -43,6 +43,7 @@ const LOG: Columns<LogSummary> = columns!(|it| {
     keep_events: NonZeroU64::new(it.manifest.settings.keep_events),
     keep_bytes: NonZeroU64::new(it.manifest.settings.keep_bytes),
     keep_ms: NonZeroU64::new(it.manifest.settings.keep_ms),
+    is_work_queue: it.is_work_queue,
     sync_ms: NonZeroU64::new(it.manifest.settings.sync_ms),
 });
 /// A replica, and the end of its log if that is known.
@@ -88,12 +89,17 @@ pub async fn run(mesh: &Mesh, command: &LogCommand, printer: &Printer) -> Result
                 let first = logs.open(log).await?.trim(*before).await?;
                 printer.record(&json!({ "log": log, "first": first }))
             }
-            LogCommand::Set { log, replicas, retention, keep_all } => {
+            LogCommand::Set { log, replicas, retention, keep_all, work_queue } => {
                 let limits =
                     [retention.keep_events, retention.keep_bytes, retention.keep.map(millis)];
                 let [events, bytes, age_ms] = limits.map(|limit| limit.or(keep_all.then_some(0)));
-                if events.or(bytes).or(age_ms).is_some() {
-                    logs.set_retention(log, net_redex::Retention { events, bytes, age_ms }).await?;
+                let is_work_queue = (*work_queue || *keep_all).then_some(*work_queue);
+                if events.or(bytes).or(age_ms).is_some() || *work_queue {
+                    logs.set_retention(
+                        log,
+                        net_redex::Retention { events, bytes, age_ms, is_work_queue },
+                    )
+                    .await?;
                 }
                 let Some(replicas) = replicas else { return Ok(()) };
                 replicas::set(&logs, log, (*replicas).into(), printer).await

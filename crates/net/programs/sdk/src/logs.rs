@@ -226,7 +226,9 @@ operations! {
             // A program without a filter expects all events.
             let subject = Some(subject.unwrap_or_default());
             let options = &ConsumeOptions {
-                group: GroupOptions { subject, max_attempts, backoff_ms, max_backoff_ms },
+                group: GroupOptions {
+                    subject, max_attempts, backoff_ms, max_backoff_ms, ..GroupOptions::default()
+                },
                 start: position(since, last, time)?,
                 ack_timeout: ack_timeout.unwrap_or(ConsumeOptions::default().ack_timeout),
             };

@@ -97,6 +97,8 @@ pub struct SubscribeOptions {
     /// Time to wait for the first publisher before the subscription is handed out without one. What is
     /// published before a publisher has accepted does not come.
     pub wait: Duration,
+    /// Whether to leave out the events that this node publishes itself.
+    pub skips_own: bool,
 }
 
 impl Default for SubscribeOptions {
@@ -104,7 +106,7 @@ impl Default for SubscribeOptions {
         let group = String::new();
         let chain = None;
         let publisher_roots = Vec::new();
-        Self { group, chain, publisher_roots, wait: SUBSCRIBE_WAIT }
+        Self { group, chain, publisher_roots, wait: SUBSCRIBE_WAIT, skips_own: false }
     }
 }
 

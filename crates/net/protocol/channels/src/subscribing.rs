@@ -162,6 +162,9 @@ impl<R: Reader> Subscribing<R> {
     fn ask(&mut self, reach: &mut Reach<'_, '_>, id: u64, node: NodeId) {
         let subscription = self.subscriptions.get_mut(&id).filter(|s| !s.is_stopping);
         let Some(subscription) = subscription else { return };
+        if subscription.options.skips_own && node == reach.cx.node_id() {
+            return;
+        }
         let session = reach.links.session_of(reach.cx, node);
         let state = session.map_or(State::Away, State::Asked);
         subscription.nodes.insert(node, state);

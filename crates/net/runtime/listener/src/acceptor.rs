@@ -71,6 +71,8 @@ pub struct ListenerConfig {
     pub may_move: bool,
     /// TLS for every connection, or none.
     pub tls: Option<Arc<dyn Encrypt>>,
+    /// Whether the server speaks first, so that the listener does not wait for a client's first byte.
+    pub speaks_first: bool,
     /// What it takes on.
     pub limits: ListenerLimits,
     /// The names to which an HTTP server on it answers.
@@ -83,6 +85,7 @@ impl ListenerConfig {
         Self {
             addr,
             may_move: false,
+            speaks_first: false,
             tls: None,
             limits: ListenerLimits::default(),
             hosts: Hosts::new([]),
@@ -153,6 +156,7 @@ pub struct Acceptor {
     tls: Option<Arc<dyn Encrypt>>,
     hosts: Hosts,
     idle: Option<Duration>,
+    speaks_first: bool,
     slots: Arc<Slots>,
     quota: Arc<Quota>,
     /// Connections that are not ready for the protocol yet. Each ends with `None` if it fails.
@@ -183,6 +187,7 @@ impl Acceptor {
             socket: Port { name, tcp, pauses: meter.pauses.clone(), retry_at: None },
             hosts: config.hosts,
             tls: config.tls,
+            speaks_first: config.speaks_first,
             idle,
             slots,
             quota: Arc::new(Quota { name, meter, limit, known: 0.into() }),
@@ -219,7 +224,7 @@ impl Acceptor {
                     let slot = Arc::new(self.slots.enter(&self.quota, peer));
                     let tls = self.tls.clone();
                     let stop = self.stop.clone();
-                    self.arriving.spawn(arrive(tcp, slot, tls, self.idle, stop));
+                    self.arriving.spawn(arrive(tcp, slot, tls, self.idle, self.speaks_first, stop));
                 }
             }
         }
@@ -232,17 +237,20 @@ async fn arrive(
     slot: Arc<SlotGuard>,
     tls: Option<Arc<dyn Encrypt>>,
     idle: Option<Duration>,
+    speaks_first: bool,
     stop: Stop,
 ) -> Option<Connection> {
     let client = slot.0.clone();
     let listener = client.listener();
     let peer = client.peer();
-    let mut first_byte = [0];
-    let spoken = timeout(idle.unwrap_or(CONNECTION_IDLE_TIMEOUT), tcp.peek(&mut first_byte));
-    tokio::select! {
-        () = client.closed() => return None,
-        len = spoken => len.ok()?.ok().filter(|len| *len > 0)?,
-    };
+    if !speaks_first {
+        let mut first_byte = [0];
+        let spoken = timeout(idle.unwrap_or(CONNECTION_IDLE_TIMEOUT), tcp.peek(&mut first_byte));
+        tokio::select! {
+            () = client.closed() => return None,
+            len = spoken => len.ok()?.ok().filter(|len| *len > 0)?,
+        };
+    }
     if timeout(ADMISSION_TIMEOUT, client.admitted()).await.is_err() {
         listener.meter.refused.inc();
         return None;

@@ -96,4 +96,6 @@ pub use net_rpc::{
     ServiceName, ServiceNameError, Shape, Status, TraceContext,
 };
 pub use net_types::{EntityId, NodeId, PeerAddr, SubnetPath, Visibility};
-pub use net_wire::envelope::{EventHeader, InvalidMetadata, Metadata, SubjectFilter};
+pub use net_wire::envelope::{
+    EventHeader, InvalidMetadata, Metadata, SubjectFilter, matches_pattern,
+};

@@ -27,14 +27,17 @@ mod coordinator;
 mod dispatch;
 mod fetching;
 mod group;
+mod loans;
 mod protocol;
 mod state;
 #[cfg(test)]
 mod tests;
+mod work_queue;
 
 pub use consumer::{ConsumeOptions, Consumer, Message};
 pub(crate) use coordinator::Coordinators;
-pub use protocol::{DeadLetter, GroupOptions, GroupStatus, Outcome, Receipt};
+pub use loans::Borrowed;
+pub use protocol::{DeadLetter, GroupOptions, GroupStatus, Loan, Outcome, Receipt, Verdict};
 pub(crate) use protocol::{METHOD, Request};
 
 /// The name of the log with the state of a log's groups. It has the id, so a new log never gets old groups.

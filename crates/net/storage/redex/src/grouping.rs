@@ -57,7 +57,7 @@ impl Grouping {
         }
         let request = lock(&group).request(send);
         let first = request.await?.first.saturating_add(offset);
-        Ok(Appended { first, next: first.saturating_add(count) })
+        Ok(Appended { first, next: first.saturating_add(count), is_repeat: false })
     }
 
     fn join(&self, mut own: Vec<Bytes>) -> Member {
@@ -125,7 +125,9 @@ mod tests {
                 let first = lock(&self.entries).concat().len() as u64;
                 let next = first + events.len() as u64;
                 lock(&self.entries).push(events);
-                yield_in_order().map(move |()| Ok(Appended { first, next })).boxed()
+                yield_in_order()
+                    .map(move |()| Ok(Appended { first, next, is_repeat: false }))
+                    .boxed()
             };
             self.grouping.append(events, send).await.unwrap()
         }
@@ -140,7 +142,7 @@ mod tests {
         let entries = lock(&log.entries);
         assert_eq!(entries.iter().map(Vec::len).collect::<Vec<_>>(), [2, 98, 2, 98]);
         let events = entries.concat();
-        for (n, Appended { first, next }) in (0..).zip(answers) {
+        for (n, Appended { first, next, .. }) in (0..).zip(answers) {
             assert_eq!(events[first as usize..next as usize], batch(n));
             assert_eq!(first, u64::from(n) * 2);
         }
@@ -155,7 +157,7 @@ mod tests {
             assert!(append.now_or_never().is_none());
         }
         assert!(sender.now_or_never().is_none());
-        assert_eq!(other.await, Appended { first: 2, next: 3 });
+        assert_eq!(other.await, Appended { first: 2, next: 3, is_repeat: false });
         assert_eq!(lock(&log.entries).concat(), ["a", "b", "c"]);
     }
 }

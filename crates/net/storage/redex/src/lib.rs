@@ -50,6 +50,7 @@ mod move_choice;
 mod name_store;
 mod names;
 mod new_mesh;
+mod pipeline;
 mod plan;
 mod policy;
 mod protocol;
@@ -79,6 +80,7 @@ pub use names::{
 };
 pub use net_scrub::ScrubStatus;
 pub use new_mesh::{claim_new_mesh, is_new_mesh, mark_new_mesh};
+pub use pipeline::NewEvent;
 pub use protocol::{LogSummary, Position, ReplicaReport, Report};
 pub use server::{Storage, StorageOptions};
 pub use store::{LedLog, has_older_logs};

@@ -69,6 +69,12 @@ pub const MAX_MOVE_PAUSE: Duration = Duration::from_secs(3_600);
 pub const MAX_GROUPS: usize = 256;
 /// Maximum size in bytes of a group's name.
 pub const MAX_GROUP_NAME_BYTES: usize = 128;
+/// Maximum size in bytes of the notes of a group. Each change of the group stores them again.
+pub const MAX_GROUP_NOTES_BYTES: usize = 4 << 10;
+
+/// Maximum number of different timeouts for the attempts of a borrowed event.
+pub const MAX_ACK_TIMEOUTS: usize = 64;
+
 /// Maximum number of consumers of one group.
 pub const MAX_GROUP_MEMBERS: usize = 1_024;
 /// Maximum number of events that a group has read and not finished, with about 200 bytes each.

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::admin::is_system;
 use crate::batch::AppendId;
 use crate::grouping::{Grouping, Request};
-use crate::protocol::{Append, Command, Follow, Report, Trim};
+use crate::protocol::{Append, Command, Follow, Inspect, Report, Trim};
 use crate::routing::ToLeader;
 use crate::tail::Tail;
-use crate::{Logs, LogsError, Position};
+use crate::{LogSummary, Logs, LogsError, Position};
 
 /// The position of appended events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,10 @@ pub struct Appended {
     pub first: u64,
     /// Sequence number after the last one.
     pub next: u64,
+    /// Whether an earlier append with the same id has stored them. That may be an attempt of this call whose
+    /// answer was lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_repeat: bool,
 }
 
 /// A log. Cheap to clone.
@@ -35,6 +39,18 @@ pub struct Log {
     grouping: Arc<Grouping>,
     /// The log with the state of its consumer groups, once it was found.
     pub(crate) groups: Arc<Mutex<Option<Log>>>,
+}
+
+pub(crate) fn random_id() -> AppendId {
+    let mut id = AppendId::default();
+    OsRng.fill_bytes(&mut id);
+    id
+}
+
+/// The id of an append that a program has named.
+pub(crate) fn hashed_id(name: &str) -> AppendId {
+    let hash = blake3::derive_key("net-append-id-v1", name.as_bytes());
+    std::array::from_fn(|at| hash[at])
 }
 
 impl Log {
@@ -74,7 +90,17 @@ impl Log {
     pub(crate) fn to_append(&self, id: AppendId, events: Vec<Bytes>) -> Append {
         let log = self.name.to_string();
         let log_id = self.id.to_string();
-        Append { log, log_id, age_ms: 0, id, events, at: None, is_routed: false, is_import: false }
+        Append {
+            log,
+            log_id,
+            age_ms: 0,
+            id,
+            events,
+            at: None,
+            is_routed: false,
+            is_import: false,
+            id_window_ms: 0,
+        }
     }
 
     pub(crate) fn to_follow(&self, from: Position, until: Option<u64>) -> Follow {
@@ -115,10 +141,7 @@ impl Log {
             None => self.append_grouped(events).await,
             // Most likely an unset variable, which would drop all events but the first.
             Some("") => Err(LogsError::Settings("the id of the event is empty".to_owned())),
-            Some(id) => {
-                let hash = blake3::derive_key("net-append-id-v1", id.as_bytes());
-                self.logs.append(self.to_append(std::array::from_fn(|at| hash[at]), events)).await
-            }
+            Some(id) => self.logs.append(self.to_append(hashed_id(id), events)).await,
         }
     }
 
@@ -133,10 +156,8 @@ impl Log {
     }
 
     fn send(&self, events: Vec<Bytes>) -> Request {
-        let mut id = AppendId::default();
-        OsRng.fill_bytes(&mut id);
         let logs = self.logs.clone();
-        let append = self.to_append(id, events);
+        let append = self.to_append(random_id(), events);
         Box::pin(async move { logs.append(append).await })
     }
 
@@ -145,9 +166,7 @@ impl Log {
     /// of a log, one succeeds. The first event gets the number `at`, or a higher one after a recovery.
     #[net_task::boxed]
     pub async fn append_at(&self, at: u64, events: Vec<Bytes>) -> Result<Appended, LogsError> {
-        let mut id = AppendId::default();
-        OsRng.fill_bytes(&mut id);
-        self.append_once(id, at, events).await
+        self.append_once(random_id(), at, events).await
     }
 
     /// Does so with an id that the caller has chosen: of several appends with one id, on whatever nodes, one is
@@ -229,6 +248,23 @@ impl Log {
                 self.logs.lead(&self.name, &self.id, trim).await.map(|trimmed| trimmed.first)
             }
         }
+    }
+
+    /// The log as its leader has it, or else the replica that knows most. It waits for no replica that is
+    /// offline.
+    #[net_task::boxed]
+    pub async fn summary(&self) -> Result<LogSummary, LogsError> {
+        if self.logs.gate.is_some() {
+            return Ok(self.status().await?.log);
+        }
+        let wanted = Inspect { log: self.name.to_string(), log_id: self.id.to_string() };
+        if let Some(leader) = self.logs.locate(&self.name, &self.id).await?.leader
+            && let Ok(Some((log, _))) = self.logs.inspect(leader, &wanted).await
+            && log.leader == Some(leader.0)
+        {
+            return Ok(log);
+        }
+        Ok(self.logs.see(&self.name, &self.id).await?.0)
     }
 
     /// How the log and all its replicas are.

@@ -141,6 +141,11 @@ impl Logs {
         self.registry.as_ref()?.names().by_id(&id).map(|log| log.name.clone())
     }
 
+    /// Whether some log has this name, as far as the own node knows. Asks no other node.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.registry.as_ref().is_some_and(|it| it.names().get(name).is_some())
+    }
+
     /// Whether the name of some log begins with a prefix, as far as the own node knows. Asks no other node.
     pub fn has_name_with_prefix(&self, prefix: &str) -> bool {
         let registry = self.registry.as_ref();
@@ -426,6 +431,15 @@ impl Logs {
         }
     }
 
+    /// Does [`Log::trim`] for a client: system logs and a freeze refuse it.
+    #[net_task::boxed]
+    pub async fn trim(&self, name: &str, before: u64) -> Result<u64, LogsError> {
+        let log = self.open(name).await?;
+        self.check_client("trim", log.id())?;
+        self.check_freeze("trim", log.name()).await?;
+        log.trim(before).await
+    }
+
     /// Names of the logs that the own node leads. Waits until they may be other than in an earlier answer,
     /// whose number is `known`. Returns the number of this answer too.
     pub async fn leading(&self, known: Option<u64>) -> (u64, Vec<String>) {
@@ -487,12 +501,7 @@ impl Logs {
         match command {
             Command::Create { log, settings } => self.create(&log, settings).await.map(|_| 0),
             Command::Remove { log } => self.remove(&log).await.map(|left| left as u64),
-            Command::Trim { log, before } => {
-                let log = self.open(&log).await?;
-                self.check_client("trim", log.id())?;
-                self.check_freeze("trim", log.name()).await?;
-                log.trim(before).await
-            }
+            Command::Trim { log, before } => self.trim(&log, before).await,
             Command::SetReplicas { log, replicas } => {
                 self.set_replicas(&log, replicas).await.map(|()| 0)
             }

@@ -62,6 +62,10 @@ pub struct Retention {
     pub bytes: Option<u64>,
     /// Their age, in milliseconds.
     pub age_ms: Option<u64>,
+    /// Whether the log also drops the events before the oldest one that its consumer groups have not
+    /// acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_work_queue: Option<bool>,
 }
 
 /// A node that is to give up its replica of a log.
@@ -159,6 +163,11 @@ impl Names {
         settings.keep_bytes = new.bytes.unwrap_or(settings.keep_bytes);
         settings.keep_ms = new.age_ms.unwrap_or(settings.keep_ms);
         settings
+    }
+
+    /// See [`Retention::is_work_queue`].
+    pub(crate) fn is_work_queue(&self, id: &str) -> bool {
+        self.by_id(id).and_then(|log| log.policy.as_ref()?.retention?.is_work_queue) == Some(true)
     }
 
     /// Takes a change that was made at a time.

@@ -133,6 +133,7 @@ impl Logs {
                 events: new.events.or(old.events),
                 bytes: new.bytes.or(old.bytes),
                 age_ms: new.age_ms.or(old.age_ms),
+                is_work_queue: new.is_work_queue.or(old.is_work_queue),
             };
             Ok(ReplicaPolicy { retention: Some(retention), ..policy })
         })

@@ -106,6 +106,9 @@ pub(crate) struct Append {
     /// Whether `events` are whole entries, which keep their numbers and times.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_import: bool,
+    /// An earlier append with this id counts only for so many milliseconds; 0 for as long as it is known.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) id_window_ms: u64,
 }
 
 /// Where a reader begins.
@@ -211,7 +214,7 @@ pub(crate) struct Recover {
 }
 
 /// A log in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
     /// The name, members and settings of the log.
     pub manifest: Manifest,
@@ -232,13 +235,18 @@ pub struct LogSummary {
     /// The number of replicas that a person has set since its creation. Only lists of logs have it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub set_replicas: Option<usize>,
+    /// Bytes of the entries that it keeps.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bytes: u64,
+    /// See [`Retention::is_work_queue`](crate::Retention::is_work_queue).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_work_queue: bool,
 }
 
 impl LogSummary {
     /// A log of which no events can be read here.
     pub(crate) fn unread(manifest: Manifest) -> Self {
-        let (leader, term, first, next, events, is_nameless, set_replicas) = Default::default();
-        Self { manifest, leader, term, first, next, events, is_nameless, set_replicas }
+        Self { manifest, ..Self::default() }
     }
 
     /// Orders what replicas say of one log: the greatest knows most.

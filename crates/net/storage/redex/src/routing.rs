@@ -274,11 +274,11 @@ impl Logs {
             },
             ToLeader::Trim(trim) => {
                 let first = self.ask_replica(member, "trim", trim).await?;
-                Ok(Appended { first, next: first })
+                Ok(Appended { first, next: first, is_repeat: false })
             }
             ToLeader::End => {
                 self.ask_replica::<_, ()>(member, "end", &id).await?;
-                Ok(Appended { first: 0, next: 0 })
+                Ok(Appended { first: 0, next: 0, is_repeat: false })
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::protocol::{
 };
 use crate::registry::Home;
 use crate::store::{Store, id_bytes, run_blocking};
-use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway};
+use crate::{LogSummary, Logs, LogsError, ReplicaReport, Usage, gateway, pipeline};
 
 /// Maximum number of logs in one answer.
 const MAX_LISTED: usize = 256;
@@ -258,6 +258,13 @@ fn for_members(service: Service, parts: &Arc<Parts>) -> Service {
     let service = on(service, parts, "trim", of_replicas, async |parts, _, trim: Trim| {
         parts.store.find(&trim.log, &trim.log_id)?.running()?.trim(trim.before).await
     });
+    let service = on(
+        service,
+        parts,
+        pipeline::METHOD,
+        of_replicas,
+        async |parts, _, appends: Vec<Append>| pipeline::append_here(&parts.store, appends).await,
+    );
     let service = on(service, parts, "end", of_members, async |parts, _, id: String| {
         parts.store.find("", &id)?.running()?.end().await
     });

@@ -94,6 +94,7 @@ Examples:
 Examples:
   aspen log set orders --replicas 5
   aspen log set orders --keep 30d
+  aspen log set mail --work-queue
   aspen log set orders --keep-all
 
 Returns once the log has its replicas. After Ctrl-C the nodes continue.")]
@@ -102,7 +103,7 @@ Returns once the log has its replicas. After Ctrl-C the nodes continue.")]
         log: String,
         /// Nodes that keep the log, 1 to 16
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
-        #[arg(required_unless_present_any = ["keep", "keep_events", "keep_bytes", "keep_all"])]
+        #[arg(required_unless_present_any = ["keep", "keep_events", "keep_bytes", "keep_all", "work_queue"])]
         replicas: Option<u8>,
         /// Which events it keeps.
         #[command(flatten)]
@@ -110,6 +111,9 @@ Returns once the log has its replicas. After Ctrl-C the nodes continue.")]
         /// Remove all limits that this command does not set
         #[arg(long)]
         keep_all: bool,
+        /// Also drop the events before the oldest one that the consumer groups have not acknowledged
+        #[arg(long)]
+        work_queue: bool,
     },
     /// Move one replica of a log to another node
     #[command(after_help = "\

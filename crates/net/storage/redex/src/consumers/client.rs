@@ -15,7 +15,7 @@ impl Log {
     /// The consumer groups of this log, by name.
     #[net_task::boxed]
     pub async fn groups(&self) -> Result<Vec<GroupStatus>, LogsError> {
-        let mut groups = self.ask_groups("", Action::List).await?.groups;
+        let mut groups = self.group_states(None).await?;
         let end = self.end().await?;
         let log = self.status().await?.log;
         for group in &mut groups {

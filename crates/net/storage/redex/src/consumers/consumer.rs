@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::fetching;
-use super::protocol::{Action, GroupOptions, Outcome, Receipt};
+use super::protocol::{GroupOptions, Outcome, Receipt};
 use crate::limits::MAX_REASON_BYTES;
 use crate::{Event, Log, LogsError, Position};
 
@@ -152,7 +152,7 @@ impl Log {
             return Err(LogsError::Settings("the timeout for acknowledgements is zero".to_owned()));
         }
         let start = self.sequence_at(options.start).await?;
-        self.ask_groups(group, Action::Join { options: options.group, start }).await?;
+        self.set_group(group, options.group, start, Vec::new()).await?;
         let shared = Arc::new(Shared {
             log: self.clone(),
             group: group.to_owned(),

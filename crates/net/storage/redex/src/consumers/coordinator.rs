@@ -19,7 +19,11 @@ use super::group::Group;
 use super::protocol::{Action, GroupOptions, Receipt, Reply, Request};
 use super::state::{Change, StateLog};
 use super::state_log;
-use crate::limits::{MAX_GROUP_NAME_BYTES, MAX_GROUPS, MAX_WAITING_GROUP_REQUESTS};
+use super::work_queue::Trimmer;
+use crate::limits::{
+    MAX_FETCH_BYTES, MAX_GROUP_NAME_BYTES, MAX_GROUPS, MAX_UNACKNOWLEDGED,
+    MAX_WAITING_GROUP_REQUESTS,
+};
 use crate::protocol::LogsResult;
 use crate::{Log, Logs, LogsError};
 
@@ -95,7 +99,8 @@ impl Coordinator {
         let mut used = Instant::now();
         let mut next_tick = used + TICK;
         let mut wake_at = next_tick;
-        while used.elapsed() < IDLE_TIMEOUT && StateLog::is_led_here(&log) {
+        let mut trimmer = Trimmer::default();
+        while (used.elapsed() < IDLE_TIMEOUT || self.may_expire()) && StateLog::is_led_here(&log) {
             let mut requests = Vec::new();
             tokio::select! {
                 biased;
@@ -111,24 +116,54 @@ impl Coordinator {
             let now_ms = wall_clock().0;
             // An empty answer to a fetch promises nothing, so a replaced coordinator may give it.
             let must_confirm = requests.iter().any(|(it, _)| {
-                !matches!(it.action, Action::Fetch(_)) || !self.groups.contains_key(&it.group)
+                !matches!(it.action, Action::Fetch(_) | Action::Borrow(_))
+                    || !self.groups.contains_key(&it.group)
             });
             requests
                 .into_iter()
                 .for_each(|(request, responder)| self.handle(request, responder, now_ms));
-            if Instant::now() >= next_tick {
+            let is_tick = Instant::now() >= next_tick;
+            if is_tick {
                 next_tick = Instant::now() + TICK;
-                self.groups.values_mut().for_each(|it| it.tick(now_ms, &mut self.replies));
+                self.tick(now_ms);
             }
             let retry_ms = self.groups.values_mut().filter_map(|it| it.group.wake(now_ms)).min();
             let pause = retry_ms.map_or(TICK, |at| Duration::from_millis(at - now_ms).min(TICK));
             wake_at = next_tick.min(Instant::now() + pause);
             // The next round polls again, with the task's waker.
             let _ = self.poll_read(&mut Context::from_waker(Waker::noop()))?;
-            self.groups.iter_mut().for_each(|(name, it)| it.dispatch(name, &mut self.replies));
+            self.groups
+                .iter_mut()
+                .for_each(|(name, it)| it.dispatch(name, now_ms, &mut self.replies));
+            wake_at = self
+                .groups
+                .values()
+                .filter_map(Dispatcher::next_deadline)
+                .fold(wake_at, Instant::min);
             self.commit(&mut state, must_confirm).await?;
+            if is_tick && self.is_work_queue() {
+                trimmer
+                    .update(&self.source, self.groups.values().map(Dispatcher::progress).collect())
+                    .await;
+            }
         }
         Ok(())
+    }
+
+    fn tick(&mut self, now_ms: u64) {
+        self.groups.values_mut().for_each(|it| it.tick(now_ms, &mut self.replies));
+        let expired = self.groups.extract_if(.., |_, it| it.has_expired());
+        self.removed.extend(expired.map(|(group, _)| Change { group, ..Change::default() }));
+    }
+
+    /// Whether some group must be removed once it is idle.
+    fn may_expire(&self) -> bool {
+        self.groups.values().any(|it| it.group.header.idle_timeout_ms > 0)
+    }
+
+    fn is_work_queue(&self) -> bool {
+        let registry = self.source.logs.registry.as_ref();
+        registry.is_some_and(|it| it.names().is_work_queue(self.source.id()))
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<LogsResult<()>> {
@@ -171,10 +206,13 @@ impl Coordinator {
         let mut result = Ok(());
         match (action, self.groups.get_mut(&name)) {
             (Action::List, _) => {
-                reply.groups = self.groups.iter().map(|(name, it)| it.status(name)).collect();
+                let listed =
+                    self.groups.iter().filter(|(other, _)| name.is_empty() || **other == name);
+                reply.groups = listed.map(|(name, it)| it.status(name)).collect();
             }
-            (Action::Join { options, start }, None) => {
-                result = self.create(name, options, Group::new(start, now_ms));
+            (Action::Skip(before), _) => self.groups.values_mut().for_each(|it| it.skip(before)),
+            (Action::Join { options, start, backlog }, None) => {
+                result = self.create(name, options, Group::new(start, now_ms), backlog);
             }
             (_, None) => {
                 result =
@@ -187,6 +225,14 @@ impl Coordinator {
             (Action::Settle(outcomes), Some(found)) => {
                 for (seq, batch, outcome) in outcomes {
                     found.group.settle(Receipt { seq, batch }, outcome, now_ms);
+                }
+            }
+            (Action::Borrow(borrow), Some(found)) => {
+                return found.borrow(borrow, responder, &mut self.replies);
+            }
+            (Action::SettleLoans(verdicts), Some(found)) => {
+                for (loan, verdict) in verdicts {
+                    found.group.settle_loan(loan, verdict, now_ms);
                 }
             }
             (Action::Reset(next), Some(found)) => {
@@ -205,7 +251,21 @@ impl Coordinator {
         self.replies.push((responder, result.map(|()| reply)));
     }
 
-    fn create(&mut self, name: String, options: GroupOptions, group: Group) -> LogsResult<()> {
+    fn create(
+        &mut self,
+        name: String,
+        options: GroupOptions,
+        mut group: Group,
+        backlog: Vec<u64>,
+    ) -> LogsResult<()> {
+        let is_ascending = backlog.iter().chain([&group.header.next]).is_sorted_by(|a, b| a < b);
+        if backlog.len() > MAX_UNACKNOWLEDGED || !is_ascending {
+            return Err(LogsError::Settings(format!(
+                "a new group can begin with at most {MAX_UNACKNOWLEDGED} earlier events, in their order"
+            )));
+        }
+        // Their sizes are unknown, so only a few of them may share a batch.
+        backlog.into_iter().for_each(|seq| group.add(seq, None, MAX_FETCH_BYTES / 32));
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if !(1..=MAX_GROUP_NAME_BYTES).contains(&name.len()) || !name.chars().all(is_allowed) {
             return Err(LogsError::Name(format!(

@@ -10,11 +10,14 @@ use futures_util::StreamExt;
 use net_node::{SubjectFilter, spans};
 use net_wire::envelope;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::group::Group;
-use super::protocol::{Fetch, GroupOptions, GroupStatus, Outcome, Reply, Stored};
+use super::protocol::{Batch, Borrow, Fetch, GroupOptions, GroupStatus, Outcome, Reply, Stored};
+use super::work_queue::Progress;
 use crate::limits::{
-    CONSUMER_LEASE, GROUP_CACHE_BYTES, MAX_FETCH_EVENTS, MAX_GROUP_MEMBERS, MAX_UNACKNOWLEDGED,
+    CONSUMER_LEASE, GROUP_CACHE_BYTES, MAX_ACK_TIMEOUTS, MAX_FETCH_EVENTS, MAX_GROUP_MEMBERS,
+    MAX_GROUP_NOTES_BYTES, MAX_UNACKNOWLEDGED,
 };
 use crate::protocol::LogsResult;
 use crate::{Event, Log, LogsError, Tail};
@@ -42,6 +45,12 @@ pub(super) struct Dispatcher {
     filter: SubjectFilter,
     members: BTreeMap<u64, Member>,
     waiting: VecDeque<(Fetch, Responder)>,
+    /// Requests to borrow events, each with the end of its wait.
+    borrowers: VecDeque<(Borrow, Instant, Responder)>,
+    /// Ticks since a consumer was last in touch.
+    idle_ticks: u128,
+    /// Whether events were borrowed within the last lease.
+    has_borrowers: bool,
     tail: Option<Tail>,
     cache: BTreeMap<u64, Stored>,
     cache_bytes: usize,
@@ -54,6 +63,9 @@ impl Dispatcher {
             members: group.holders().map(|member| (member, Member::default())).collect(),
             group,
             waiting: VecDeque::new(),
+            borrowers: VecDeque::new(),
+            idle_ticks: 0,
+            has_borrowers: false,
             tail: None,
             cache: BTreeMap::new(),
             cache_bytes: 0,
@@ -65,13 +77,35 @@ impl Dispatcher {
     }
 
     pub(super) fn status(&self, name: &str) -> GroupStatus {
-        self.group.status(name, self.consumers())
+        self.group.status(name, self.consumers() + self.borrowers.len())
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress {
+            filter: self.filter.clone(),
+            start: self.group.header.start,
+            acknowledged: self.group.acknowledged(),
+        }
+    }
+
+    /// Whether the group has been idle for longer than its settings allow.
+    pub(super) fn has_expired(&self) -> bool {
+        let timeout_ms = u128::from(self.group.header.idle_timeout_ms);
+        timeout_ms > 0 && self.idle_ticks.saturating_sub(1) * TICK.as_millis() >= timeout_ms
     }
 
     pub(super) fn configure(&mut self, options: GroupOptions) -> LogsResult<()> {
+        if options.notes.as_ref().is_some_and(|notes| notes.len() > MAX_GROUP_NOTES_BYTES)
+            || options.ack_timeouts_ms.as_ref().is_some_and(|all| all.len() > MAX_ACK_TIMEOUTS)
+        {
+            return Err(LogsError::Settings(format!(
+                "a group has at most {MAX_GROUP_NOTES_BYTES} bytes of settings, and {MAX_ACK_TIMEOUTS} timeouts"
+            )));
+        }
+        self.idle_ticks = 0;
         if let Some(subject) = options.subject.filter(|it| it != self.filter.as_str()) {
             // The other consumers would silently miss their events.
-            if self.consumers() > 0 {
+            if self.consumers() > 0 || (self.has_borrowers && options.notes.is_none()) {
                 return Err(LogsError::Settings(format!(
                     "the group has consumers with the subject filter {:?}. Use another group for {subject:?}, or \
                      stop these consumers first",
@@ -80,12 +114,27 @@ impl Dispatcher {
             }
             self.filter = subject.parse()?;
             self.group.header.subject = subject;
+            self.group.header.start = self.group.header.next;
         }
         let header = &mut self.group.header;
         header.max_attempts = options.max_attempts.unwrap_or(header.max_attempts);
         header.backoff_ms = options.backoff_ms.unwrap_or(header.backoff_ms);
         header.max_backoff_ms = options.max_backoff_ms.unwrap_or(header.max_backoff_ms);
+        header.max_pending = options.max_pending.unwrap_or(header.max_pending);
+        header.acks_earlier = options.acks_earlier.unwrap_or(header.acks_earlier);
+        header.idle_timeout_ms = options.idle_timeout_ms.unwrap_or(header.idle_timeout_ms);
+        if let Some(timeouts) = options.ack_timeouts_ms {
+            header.ack_timeouts_ms = timeouts;
+        }
+        if let Some(notes) = options.notes {
+            header.notes = notes;
+        }
         Ok(())
+    }
+
+    pub(super) fn skip(&mut self, before: u64) {
+        self.group.skip(before);
+        self.close_reader();
     }
 
     pub(super) fn close_reader(&mut self) {
@@ -123,6 +172,22 @@ impl Dispatcher {
         replies.push((responder, Ok(Reply::default())));
     }
 
+    pub(super) fn borrow(&mut self, borrow: Borrow, responder: Responder, replies: &mut Replies) {
+        (self.idle_ticks, self.has_borrowers) = (0, true);
+        if self.borrowers.len() >= MAX_GROUP_MEMBERS {
+            let text = format!("a group has at most {MAX_GROUP_MEMBERS} consumers");
+            return replies.push((responder, Err(LogsError::Settings(text))));
+        }
+        let wait = Duration::from_millis(borrow.wait_ms).min(TICK * WAIT_TICKS as u32);
+        let borrow = Borrow { count: borrow.count.clamp(1, MAX_FETCH_EVENTS), ..borrow };
+        self.borrowers.push_back((borrow, Instant::now() + wait, responder));
+    }
+
+    /// When the first wait of a borrower ends.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.borrowers.iter().map(|(_, deadline, _)| *deadline).min()
+    }
+
     /// Answers waiting requests without events. `is_over` gets the consumer and its ticks of silence.
     fn end_waits(&mut self, is_over: impl Fn(u64, u128) -> bool, replies: &mut Replies) {
         for (fetch, responder) in std::mem::take(&mut self.waiting) {
@@ -144,14 +209,18 @@ impl Dispatcher {
         for (member, _) in self.members.extract_if(.., |_, it| it.silent_ticks > LEASE_TICKS) {
             self.group.expire(member, now_ms);
         }
-        if self.members.is_empty() {
+        let is_used = self.consumers() > 0 || !self.borrowers.is_empty() || self.group.has_loans();
+        self.idle_ticks = if is_used { 0 } else { self.idle_ticks + 1 };
+        self.has_borrowers &= self.idle_ticks <= LEASE_TICKS;
+        if self.members.is_empty() && !self.has_borrowers {
             self.close_reader();
         }
     }
 
     /// Reads as many events as the waiting consumers want. Returns whether it has read any.
     pub(super) fn read(&mut self, log: &Log, cx: &mut Context<'_>) -> LogsResult<bool> {
-        let wanted: usize = self.waiting.iter().map(|(fetch, _)| fetch.count).sum();
+        let borrowed = self.borrowers.iter().map(|(borrow, ..)| borrow.count);
+        let wanted: usize = self.waiting.iter().map(|(fetch, _)| fetch.count).chain(borrowed).sum();
         let mut count = 0;
         // The bound lets other requests pass while a filter skips events.
         while count < MAX_UNACKNOWLEDGED
@@ -190,26 +259,63 @@ impl Dispatcher {
     }
 
     /// Shares the ready events among the waiting consumers.
-    pub(super) fn dispatch(&mut self, name: &str, replies: &mut Replies) {
+    pub(super) fn dispatch(&mut self, name: &str, now_ms: u64, replies: &mut Replies) {
         self.waiting.retain(|(_, responder)| !responder.is_closed());
+        self.borrowers.retain(|(.., responder)| !responder.is_closed());
         while self.group.ready() > 0
             && let Some((fetch, responder)) = self.waiting.pop_front()
         {
-            let fair_count = self.group.ready().div_ceil(self.waiting.len() + 1);
-            let mut batch = self.group.assign(fetch.member, fetch.count.min(fair_count));
-            for (seq, _, stored) in &mut batch.events {
-                *stored = self.cache.remove(seq);
-                let Some((time_ms, event)) = stored else { continue };
-                self.cache_bytes -= event.len();
-                if spans::is_enabled()
-                    && let (Some(metadata), _) = envelope::open(event.clone())
-                    && let Some(parent) = metadata.header("traceparent")
-                {
-                    let start = UNIX_EPOCH + Duration::from_millis(*time_ms);
-                    spans::record(parent, format!("wait for group {name}"), start, None);
-                }
-            }
+            let fair_count =
+                self.group.ready().div_ceil(self.waiting.len() + self.borrowers.len() + 1);
+            let batch = self.group.assign(fetch.member, fetch.count.min(fair_count));
+            let batch = self.with_events(name, batch);
             replies.push((responder, Ok(Reply { batch, ..Reply::default() })));
         }
+        for left in (1..=self.borrowers.len()).rev() {
+            let Some((borrow, deadline, responder)) = self.borrowers.pop_front() else { break };
+            let count = borrow.count.min(self.group.lendable().div_ceil(left));
+            let next = self.group.header.next;
+            let is_drained =
+                borrow.until.is_some_and(|until| next >= until || !self.group.has_capacity());
+            if count == 0 && !is_drained && Instant::now() < deadline {
+                self.borrowers.push_back((borrow, deadline, responder));
+                continue;
+            }
+            let batch = self.group.lend(count, now_ms);
+            let batch = self.with_events(name, batch);
+            let undelivered = self.group.undelivered();
+            let is_drained = self.group.lendable() == 0 && (is_drained || borrow.until.is_none());
+            let subject = self.group.header.subject.clone();
+            let notes = self.group.header.notes.clone();
+            replies.push((
+                responder,
+                Ok(Reply {
+                    batch,
+                    next,
+                    undelivered,
+                    is_drained,
+                    subject,
+                    notes,
+                    ..Reply::default()
+                }),
+            ));
+        }
+    }
+
+    /// Adds the events that are in memory to a batch.
+    fn with_events(&mut self, name: &str, mut batch: Batch) -> Batch {
+        for (seq, _, stored) in &mut batch.events {
+            *stored = self.cache.remove(seq);
+            let Some((time_ms, event)) = stored else { continue };
+            self.cache_bytes -= event.len();
+            if spans::is_enabled()
+                && let (Some(metadata), _) = envelope::open(event.clone())
+                && let Some(parent) = metadata.header("traceparent")
+            {
+                let start = UNIX_EPOCH + Duration::from_millis(*time_ms);
+                spans::record(parent, format!("wait for group {name}"), start, None);
+            }
+        }
+        batch
     }
 }

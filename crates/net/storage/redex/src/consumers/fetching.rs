@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use net_types::UnixMillis;
-use net_wire::envelope;
 use rand_core::{OsRng, RngCore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::consumer::{Message, Phase, Shared};
-use super::protocol::{Action, Batch, Fetch, Outcome, Receipt};
-use crate::Event;
+use super::protocol::{Action, Fetch, Outcome, Receipt};
 use crate::limits::{CONSUMER_LEASE, MAX_FETCH_EVENTS};
 use crate::protocol::LogsResult;
 
@@ -84,32 +81,26 @@ impl Shared {
     /// Puts one batch into the buffer, and returns its size.
     async fn fetch_once(&self, fetch: &mut Fetch) -> LogsResult<usize> {
         let asked = Instant::now();
-        let Batch { number, lost, events } =
-            self.log.ask_groups(&self.group, Action::Fetch(*fetch)).await?.batch;
-        let missing: Vec<u64> = events.iter().filter(|it| it.2.is_none()).map(|it| it.0).collect();
-        let loaded = self.log.events_at(&missing).await?;
-        let mut loaded: BTreeMap<u64, Event> = loaded.into_iter().map(|it| (it.seq, it)).collect();
+        let batch = self.log.ask_groups(&self.group, Action::Fetch(*fetch)).await?.batch;
+        let (events, trimmed) = self.log.load(&batch).await?;
         // After a lease, other consumers may have these events. If not, the next request gives them back.
-        if events.is_empty() || asked.elapsed() > CONSUMER_LEASE {
+        if batch.events.is_empty() || asked.elapsed() > CONSUMER_LEASE {
             return Ok(0);
         }
-        fetch.received = number;
-        let count = events.len();
+        fetch.received = batch.number;
+        let count = batch.events.len();
+        let receipt = |seq| Receipt { seq, batch: batch.number };
         self.local.send_modify(|local| {
-            for (seq, attempt, stored) in events {
-                let receipt = Receipt { seq, batch: number };
-                let sent = stored.map(|(time_ms, event)| {
-                    let (metadata, data) = envelope::open(event);
-                    Event { seq, follows: seq, time: UnixMillis(time_ms), data, metadata }
-                });
-                match sent.or_else(|| loaded.remove(&seq)) {
-                    Some(event) => {
-                        local.buffer.push_back(Message { event, attempt, lost: 0, receipt });
-                    }
-                    None => drop(local.outbox.insert(receipt, Outcome::Trimmed)),
-                }
-            }
-            local.lost += lost;
+            local.buffer.extend(events.into_iter().map(|(event, attempt)| Message {
+                receipt: receipt(event.seq),
+                event,
+                attempt,
+                lost: 0,
+            }));
+            local
+                .outbox
+                .extend(trimmed.into_iter().map(|(seq, _)| (receipt(seq), Outcome::Trimmed)));
+            local.lost += batch.lost;
             local.buffered_at = Some(Instant::now());
             local.is_wanted = false;
         });

@@ -4,14 +4,16 @@
 //! A retry travels alone. If a consumer dies with a whole batch, it is unknown which event has killed it, so
 //! none of them becomes a dead letter. The next attempts show it.
 //!
-//! Invariant: each row is in exactly one of `ready`, `delayed`, `held`, `blocked` and `dead`.
+//! Invariant: each row is in exactly one of `ready`, `delayed`, `held`, `lent`, `blocked` and `dead`.
+
+mod lending;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use net_types::Backoff;
 
-use super::protocol::{Batch, DeadLetter, GroupOptions, GroupStatus, Outcome, Receipt};
+use super::protocol::{Batch, DeadLetter, GroupOptions, GroupStatus, Outcome, Receipt, Stored};
 use super::state::{Change, Header, Row, Stage};
 use crate::limits::{MAX_DEAD_LETTERS, MAX_FETCH_BYTES, MAX_REASON_BYTES, MAX_UNACKNOWLEDGED};
 
@@ -25,6 +27,8 @@ pub(super) struct Group {
     delayed: BTreeSet<(u64, u64)>,
     /// By member and batch.
     held: BTreeSet<(u64, u64, u64)>,
+    /// By the end of the loan.
+    lent: BTreeSet<(u64, u64)>,
     /// For each key, the event that its other events wait for.
     owners: BTreeMap<u64, u64>,
     /// By key.
@@ -45,6 +49,7 @@ impl Group {
             backoff_ms: 1_000,
             max_backoff_ms: 60_000,
             last_batch,
+            created_ms: now_ms,
             ..Header::default()
         };
         let mut group = Self { header, ..Self::default() };
@@ -66,6 +71,8 @@ impl Group {
     pub(super) fn reset(&mut self, next: u64) {
         let header = Header {
             next,
+            start: next,
+            delivered_until: next,
             reset_batch: self.header.last_batch,
             trimmed: 0,
             unreported: 0,
@@ -86,6 +93,7 @@ impl Group {
             (Stage::Ready {}, _) => self.ready.insert(seq),
             (Stage::Delayed { until_ms }, _) => self.delayed.insert((*until_ms, seq)),
             (Stage::Held { member, batch, .. }, _) => self.held.insert((*member, *batch, seq)),
+            (Stage::Lent { until_ms }, _) => self.lent.insert((*until_ms, seq)),
         };
         self.dirty.push(seq);
         self.rows.insert(seq, row);
@@ -102,6 +110,7 @@ impl Group {
             }
             Stage::Delayed { until_ms } => self.delayed.remove(&(until_ms, seq)),
             Stage::Held { member, batch, .. } => self.held.remove(&(member, batch, seq)),
+            Stage::Lent { until_ms } => self.lent.remove(&(until_ms, seq)),
         };
         Some(row)
     }
@@ -120,7 +129,25 @@ impl Group {
     }
 
     pub(super) fn has_capacity(&self) -> bool {
-        self.rows.len() - self.dead.len() < MAX_UNACKNOWLEDGED && self.dead.len() < MAX_DEAD_LETTERS
+        self.rows.len() - self.dead.len() < self.max_pending() && self.dead.len() < MAX_DEAD_LETTERS
+    }
+
+    fn max_pending(&self) -> usize {
+        match self.header.max_pending {
+            0 => MAX_UNACKNOWLEDGED,
+            count => MAX_UNACKNOWLEDGED.min(count as usize),
+        }
+    }
+
+    /// All its events before this one are acknowledged.
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.rows.keys().next().copied().unwrap_or(self.header.next)
+    }
+
+    /// The ready events that have had no attempt.
+    pub(super) fn undelivered(&self) -> u64 {
+        let is_new = |seq: &&u64| self.rows.get(seq).is_some_and(|row| row.attempts == 0);
+        (self.ready.iter().filter(is_new).count() + self.blocked.len()) as u64
     }
 
     pub(super) fn ready(&self) -> usize {
@@ -132,13 +159,27 @@ impl Group {
         self.insert(Row { seq, key, bytes: bytes as u64, attempts: 0, stage: Stage::Ready {} });
     }
 
+    /// Gives up all events before one, and counts those that were unfinished.
+    pub(super) fn skip(&mut self, before: u64) {
+        for seq in self.rows.range(..before).map(|(seq, _)| *seq).collect::<Vec<_>>() {
+            self.end_attempt(seq, Outcome::Trimmed, 0);
+        }
+        self.count_trimmed(before.saturating_sub(self.header.next));
+        self.header.next = self.header.next.max(before);
+    }
+
     pub(super) fn count_trimmed(&mut self, count: u64) {
         self.header.trimmed += count;
         self.header.unreported += count;
     }
 
-    /// Makes the retries ready whose time has come. Returns the time of the next retry.
+    /// Ends the loans and the delays whose time has come. Returns when the next one ends.
     pub(super) fn wake(&mut self, now_ms: u64) -> Option<u64> {
+        let loan_ends = self.end_loans(now_ms);
+        self.end_delays(now_ms).into_iter().chain(loan_ends).min()
+    }
+
+    fn end_delays(&mut self, now_ms: u64) -> Option<u64> {
         loop {
             let (until_ms, seq) = *self.delayed.first()?;
             if until_ms > now_ms {
@@ -161,19 +202,28 @@ impl Group {
         let count = rows.take_while(is_first_attempt).count().max(1);
         self.header.last_batch += 1;
         let batch = self.header.last_batch;
+        let events =
+            self.deliver(count, |_, _| Stage::Held { member, batch, is_alone: count == 1 });
+        Batch { number: batch, lost: std::mem::take(&mut self.header.unreported), events }
+    }
+
+    /// Begins the next attempt of the first ready events. `stage` gets the number of that attempt.
+    fn deliver(
+        &mut self,
+        count: usize,
+        stage: impl Fn(&Header, u32) -> Stage,
+    ) -> Vec<(u64, u32, Option<Stored>)> {
         let mut events = Vec::with_capacity(count);
         while events.len() < count
             && let Some(row) = self.ready.first().copied().and_then(|seq| self.take(seq))
         {
             let attempts = row.attempts.saturating_add(1);
             events.push((row.seq, attempts, None));
-            self.insert(Row {
-                attempts,
-                stage: Stage::Held { member, batch, is_alone: count == 1 },
-                ..row
-            });
+            self.header.deliveries += 1;
+            self.header.delivered_until = self.header.delivered_until.max(row.seq + 1);
+            self.insert(Row { attempts, stage: stage(&self.header, attempts), ..row });
         }
-        Batch { number: batch, lost: std::mem::take(&mut self.header.unreported), events }
+        events
     }
 
     pub(super) fn settle(&mut self, receipt: Receipt, outcome: Outcome, now_ms: u64) {
@@ -185,7 +235,13 @@ impl Group {
         } else {
             self.rows.get(&receipt.seq).is_some_and(is_current)
         };
-        let Some(row) = counts.then(|| self.take(receipt.seq)).flatten() else { return };
+        if counts {
+            self.end_attempt(receipt.seq, outcome, now_ms);
+        }
+    }
+
+    fn end_attempt(&mut self, seq: u64, outcome: Outcome, now_ms: u64) {
+        let Some(row) = self.take(seq) else { return };
         let Header { max_attempts, backoff_ms, max_backoff_ms, .. } = self.header;
         match outcome {
             Outcome::Ack => self.finish(&row),
@@ -276,6 +332,11 @@ impl Group {
                 max_attempts: Some(max_attempts),
                 backoff_ms: Some(backoff_ms),
                 max_backoff_ms: Some(max_backoff_ms),
+                max_pending: Some(self.max_pending() as u64),
+                ack_timeouts_ms: Some(self.header.ack_timeouts_ms.clone()),
+                acks_earlier: Some(self.header.acks_earlier),
+                idle_timeout_ms: Some(self.header.idle_timeout_ms),
+                notes: Some(self.header.notes.clone()),
             },
             position: self
                 .rows
@@ -286,10 +347,19 @@ impl Group {
             next,
             lag: (self.rows.len() - self.dead.len()) as u64,
             consumers: consumers as u64,
-            in_flight: self.held.len() as u64,
+            in_flight: (self.held.len() + self.lent.len()) as u64,
             retrying: (self.delayed.len() + due.count()) as u64,
             dead_letters: self.dead.len() as u64,
             trimmed,
+            undelivered: self.undelivered(),
+            redelivered: self
+                .rows
+                .values()
+                .filter(|row| row.attempts > 1 && !self.dead.contains(&row.seq))
+                .count() as u64,
+            deliveries: self.header.deliveries,
+            delivered_until: self.header.delivered_until,
+            created_ms: self.header.created_ms,
         }
     }
 

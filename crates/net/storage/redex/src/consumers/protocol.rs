@@ -19,6 +19,18 @@ pub struct GroupOptions {
     pub backoff_ms: Option<u64>,
     /// The longest wait. Default: 1 minute.
     pub max_backoff_ms: Option<u64>,
+    /// Events that may be unfinished at once; later events wait. Default, and at most: 16,384.
+    pub max_pending: Option<u64>,
+    /// The time for which an event is [borrowed](crate::Log::borrow_events), for each attempt. The last one
+    /// holds for all further attempts. Default: 30 seconds.
+    pub ack_timeouts_ms: Option<Vec<u64>>,
+    /// Whether the acknowledgement of a borrowed event counts for all earlier events that were delivered too.
+    pub acks_earlier: Option<bool>,
+    /// The group is removed once it has had no consumers for this time; 0 for never, the default.
+    pub idle_timeout_ms: Option<u64>,
+    /// Up to 4 KiB of text that its creator keeps with the group. A caller that sets it may also change the
+    /// filter while events are being borrowed.
+    pub notes: Option<String>,
 }
 
 /// Names one delivery of an event.
@@ -50,6 +62,31 @@ pub enum Outcome {
     Trimmed,
 }
 
+/// Names one attempt of a borrowed event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loan {
+    /// The event's sequence number.
+    pub seq: u64,
+    /// The number of the attempt, from 1.
+    pub attempt: u32,
+}
+
+/// What became of a borrowed event. Acknowledgements count also after the loan has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// It is done.
+    Ack,
+
+    /// It has failed, and is delivered again after so many milliseconds unless it has had all its attempts.
+    Retry(u64),
+    /// The work goes on, and the loan begins again.
+    Extend,
+    /// The event has not reached its consumer. This costs no attempt.
+    Release,
+    /// The event is beyond the retention of its log.
+    Trimmed,
+}
+
 /// How far a group is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
@@ -73,6 +110,16 @@ pub struct GroupStatus {
     pub dead_letters: u64,
     /// Events that the log dropped before the group had finished them.
     pub trimmed: u64,
+    /// Events before `next` that wait for their first attempt.
+    pub undelivered: u64,
+    /// Unfinished events that have had several attempts.
+    pub redelivered: u64,
+    /// How many deliveries the group has made.
+    pub deliveries: u64,
+    /// The sequence number after the newest event that was delivered; at first where the group began.
+    pub delivered_until: u64,
+    /// When it was created, in Unix milliseconds.
+    pub created_ms: u64,
 }
 
 /// An event that a group has given up. Its data stays in the log.
@@ -102,17 +149,24 @@ pub(crate) enum Action {
     Join {
         options: GroupOptions,
         start: u64,
+        /// Earlier events that a new group delivers too.
+        backlog: Vec<u64>,
     },
+    Borrow(Borrow),
+    SettleLoans(Vec<(Loan, Verdict)>),
     Fetch(Fetch),
     /// The sequence number, the batch and the outcome of each event.
     Settle(Vec<(u64, u64, Outcome)>),
     Reset(u64),
+    /// Has all groups give up the events before this one, which the log has dropped.
+    Skip(u64),
     Remove,
     /// Retries or drops one dead letter, or all.
     ClearDead {
         sequence: Option<u64>,
         should_retry: bool,
     },
+    /// Lists all groups, or the group of the request if it names one.
     List,
     DeadLetters,
 }
@@ -137,11 +191,20 @@ pub(crate) struct Fetch {
     pub(crate) is_leaving: bool,
 }
 
+/// See [`Log::borrow_events`](crate::Log::borrow_events).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Borrow {
+    pub(crate) count: usize,
+    pub(crate) wait_ms: u64,
+    pub(crate) until: Option<u64>,
+}
+
 /// The time of an event in Unix milliseconds, and the event in its envelope.
 pub(crate) type Stored = (u64, Bytes);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Batch {
+    /// For borrowed events, how many deliveries the group has made.
     pub(crate) number: u64,
     /// Trimmed events of which no consumer was told yet.
     pub(crate) lost: u64,
@@ -156,4 +219,10 @@ pub(crate) struct Reply {
     pub(crate) groups: Vec<GroupStatus>,
     pub(crate) dead_letters: Vec<DeadLetter>,
     pub(crate) cleared: u64,
+    /// See [`Borrowed`](super::Borrowed).
+    pub(crate) next: u64,
+    pub(crate) undelivered: u64,
+    pub(crate) is_drained: bool,
+    pub(crate) subject: String,
+    pub(crate) notes: String,
 }

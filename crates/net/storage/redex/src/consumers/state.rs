@@ -7,11 +7,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use net_wire::limits::MAX_EVENT_LABEL_BYTES;
+use net_wire::limits::MAX_SUBJECT_FILTER_BYTES;
 use net_wire::schema::Wire;
 use net_wire::{choice, record};
 
-use crate::limits::{MAX_GROUP_NAME_BYTES, MAX_GROUP_ROWS, MAX_LOG_EVENT_BYTES, MAX_REASON_BYTES};
+use crate::limits::{
+    MAX_ACK_TIMEOUTS, MAX_GROUP_NAME_BYTES, MAX_GROUP_NOTES_BYTES, MAX_GROUP_ROWS,
+    MAX_LOG_EVENT_BYTES, MAX_REASON_BYTES,
+};
 use crate::protocol::LogsResult;
 use crate::{Log, LogsError, Position};
 
@@ -37,6 +40,10 @@ choice! {
         Dead {
             reason: String [MAX_REASON_BYTES],
         } = 4,
+        /// It is borrowed until a time.
+        Lent {
+            until_ms: u64,
+        } = 5,
     }
 }
 
@@ -54,7 +61,7 @@ record! {
     /// The settings and counters of a group.
     #[derive(Default)]
     pub struct Header {
-        pub subject: String [MAX_EVENT_LABEL_BYTES],
+        pub subject: String [MAX_SUBJECT_FILTER_BYTES],
         pub max_attempts: u32,
         pub backoff_ms: u64,
         pub max_backoff_ms: u64,
@@ -66,6 +73,17 @@ record! {
         pub trimmed: u64,
         /// Trimmed events of which no consumer was told yet.
         pub unreported: u64,
+        /// 0 for the limit of all groups.
+        pub max_pending: u64,
+        pub ack_timeouts_ms: Vec<u64> [MAX_ACK_TIMEOUTS],
+        pub acks_earlier: bool,
+        pub idle_timeout_ms: u64,
+        pub notes: String [MAX_GROUP_NOTES_BYTES],
+        pub created_ms: u64,
+        /// Where the group began to read with its present filter.
+        pub start: u64,
+        pub deliveries: u64,
+        pub delivered_until: u64,
     }
 
     /// An event of the state log.

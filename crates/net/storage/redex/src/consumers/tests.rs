@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::group::Group;
 use super::state::{Change, Saved};
-use super::{Outcome, Receipt};
+use super::{Loan, Outcome, Receipt, Verdict};
 
 fn group_of(keys: impl IntoIterator<Item = Option<u64>>) -> Group {
     let mut group = Group::new(0, 0);
@@ -65,12 +65,45 @@ fn a_receipt_from_before_a_reset_does_not_count() {
     assert_eq!(group.ready(), 1);
 }
 
+fn lend(group: &mut Group, now_ms: u64) -> Vec<(u64, u32)> {
+    group.wake(now_ms);
+    group.lend(9, now_ms).events.iter().map(|it| (it.0, it.1)).collect()
+}
+
+#[test]
+fn a_loan_ends_after_the_timeout_of_its_attempt() {
+    let mut group = group_of([None; 2]);
+    group.header.ack_timeouts_ms = vec![10, 100];
+    group.header.max_attempts = 3;
+    assert_eq!(lend(&mut group, 0), [(0, 1), (1, 1)]);
+    group.settle_loan(Loan { seq: 1, attempt: 1 }, Verdict::Extend, 5);
+    assert_eq!(lend(&mut group, 10), [(0, 2)]);
+    group.settle_loan(Loan { seq: 0, attempt: 1 }, Verdict::Retry(0), 11);
+    assert_eq!(lend(&mut group, 15), [(1, 2)], "the verdict of an old attempt does not count");
+    group.settle_loan(Loan { seq: 1, attempt: 1 }, Verdict::Ack, 16);
+    assert_eq!(lend(&mut group, 110), [(0, 3)], "but its acknowledgement does");
+    assert_eq!(lend(&mut group, 210), []);
+    assert_eq!((group.dead_letters().len(), group.acknowledged()), (1, 0));
+}
+
+#[test]
+fn acknowledging_all_spares_events_that_were_not_delivered() {
+    let mut group = group_of([None; 4]);
+    group.header.max_pending = 2;
+    group.header.acks_earlier = true;
+    assert_eq!(lend(&mut group, 0), [(0, 1), (1, 1)]);
+    assert_eq!(lend(&mut group, 0), []);
+    group.settle_loan(Loan { seq: 3, attempt: 1 }, Verdict::Ack, 0);
+    assert_eq!(lend(&mut group, 0), [(2, 1), (3, 1)]);
+}
+
 #[test]
 fn bytes_are_pinned() {
     let mut group = group_of([Some(7)]);
     take(&mut group, 9);
     let bytes = group.take_change("g", false).unwrap().to_bytes();
     let header = [1, b'g', 1, 0, 10, 0xe8, 7, 0xe0, 0xd4, 3, 0, 1, 0, 0, 0];
+    let header = [&header[..], &[0, 0, 0, 0, 0, 0, 0, 1, 1]].concat();
     assert_eq!(bytes, [&header[..], &[1, 1, 0, 1, 7, 1, 1, 3, 9, 1, 1, 0]].concat());
 }
 

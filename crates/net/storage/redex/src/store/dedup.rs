@@ -33,7 +33,9 @@ impl Recent {
         self.by_id.insert(head.id, (entry, head));
         self.order.push_back((entry.index, head.id));
         if self.order.len() > MAX_RECENT
-            && let Some((_, old)) = self.order.pop_front()
+            && let Some((index, old)) = self.order.pop_front()
+            // The id may have been used again after its window.
+            && self.get(&old).is_some_and(|(entry, _)| entry.index == index)
             && let Some((_, head)) = self.by_id.remove(&old)
         {
             self.since = self.since.max(head.time);

@@ -338,12 +338,27 @@ impl ReplicaHandle {
 
     /// Appends events, if this replica leads.
     pub(crate) async fn append(&self, append: Append) -> Result<Appended, LogsError> {
+        let first = append.events.first().filter(|_| append.is_import && append.at == Some(0));
+        let begins_at = first.cloned().map(Entry::decode).transpose()?.as_ref().map(Entry::follows);
+        let appended = self.submit(append).await?.await.unwrap_or(Err(LogsError::Stopping))?;
+        if let Some(first) = begins_at {
+            // The leader's own first entry would be newer than all events, and hide that some were dropped.
+            let _ = self.drop_before(first).await;
+        }
+        Ok(appended)
+    }
+
+    /// Queues an append behind all that were submitted before, and returns the receiver of its answer.
+    pub(crate) async fn submit(
+        &self,
+        append: Append,
+    ) -> Result<oneshot::Receiver<Result<Appended, LogsError>>, LogsError> {
         let imported =
             append.events.iter().filter(|_| append.is_import).cloned().map(Entry::decode);
         let imported = imported.collect::<Result<Vec<_>, _>>()?;
         let unpacked = imported.iter().map(Entry::events).collect::<Result<Vec<_>, _>>()?.concat();
         let events = if append.is_import { &unpacked } else { &append.events };
-        let begins_at = imported.first().filter(|_| append.at == Some(0)).map(Entry::follows);
+
         let found: usize = events.iter().map(Bytes::len).sum();
         if found > MAX_LOG_EVENT_BYTES || events.len() > MAX_LOG_BATCH_EVENTS {
             return Err(LogsError::TooLarge { found, limit: MAX_LOG_EVENT_BYTES });
@@ -351,12 +366,7 @@ impl ReplicaHandle {
         admin::check_events(&self.manifest().name, events, self.entry_check.as_ref())?;
         let (reply, answer) = oneshot::channel();
         self.driver.append(&self.inputs, append, reply).await?;
-        let appended = answer.await.unwrap_or(Err(LogsError::Stopping))?;
-        if let Some(first) = begins_at {
-            // The leader's own first entry would be newer than all events, and hide that some were dropped.
-            let _ = self.drop_before(first).await;
-        }
-        Ok(appended)
+        Ok(answer)
     }
 
     /// Drops the events before one, if this replica leads.
@@ -448,6 +458,7 @@ impl ReplicaHandle {
         let View { committed, leader, term, fault, manifest, .. } = self.view.borrow().clone();
         let event = |position| next_event(&self.log, position).unwrap_or_default();
         let settings = lock(&self.names).settings_of(&manifest);
+        let is_work_queue = lock(&self.names).is_work_queue(&manifest.id);
         let log = LogSummary {
             manifest: Manifest { settings, ..(*manifest).clone() },
             leader: leader.map(|id| id.0),
@@ -457,6 +468,8 @@ impl ReplicaHandle {
             events: count_events(&self.log, committed).unwrap_or_default(),
             is_nameless: false,
             set_replicas: None,
+            bytes: self.log.kept_bytes(),
+            is_work_queue,
         };
         let report = ReplicaReport {
             node: self.own.0,

@@ -97,6 +97,7 @@ pub(super) fn view_of(
 pub(super) struct PendingAppend {
     entry: EntryId,
     head: Head,
+    is_repeat: bool,
     reply: Reply,
 }
 
@@ -419,10 +420,16 @@ impl Task {
             Ok(done) => done,
             Err(error) => return Err(Box::new((reply, error))),
         };
-        if let Some((entry, head)) = done {
+        let window_ms = append.id_window_ms;
+        // The window of a repeated attempt began with its first one.
+        let counts = |head: &Head| {
+            window_ms == 0
+                || wall_clock().0.saturating_sub(*age_ms) < head.time.0.saturating_add(window_ms)
+        };
+        if let Some((entry, head)) = done.filter(|(_, head)| counts(head)) {
             // Appends wait in the order of their entries.
             let at = self.waiting.partition_point(|other| other.entry.index <= entry.index);
-            self.waiting.insert(at, PendingAppend { entry, head, reply });
+            self.waiting.insert(at, PendingAppend { entry, head, is_repeat: true, reply });
             return Ok(());
         }
         let first_try = wall_clock().0.saturating_sub(age_ms + CLOCK_SLACK_MS);
@@ -441,7 +448,7 @@ impl Task {
             return Err(Box::new((reply, error)));
         }
         if let Some(entry) = self.replica.propose(now, payload, &mut self.disk) {
-            self.waiting.push_back(PendingAppend { entry, head, reply });
+            self.waiting.push_back(PendingAppend { entry, head, is_repeat: false, reply });
         }
         Ok(())
     }
@@ -454,7 +461,12 @@ impl Task {
         let mut head = self.disk.next_head(Default::default(), 0);
         head.floor = head.floor.max(event.min(head.follows));
         let entry = self.replica.propose(self.now(), head.encode(&[]), &mut self.disk);
-        self.waiting.extend(entry.map(|entry| PendingAppend { entry, head, reply }));
+        self.waiting.extend(entry.map(|entry| PendingAppend {
+            entry,
+            head,
+            is_repeat: false,
+            reply,
+        }));
     }
 
     /// Appends whole entries.
@@ -472,7 +484,12 @@ impl Task {
         for payload in &append.events {
             last = self.replica.propose(self.now(), payload.clone(), &mut self.disk);
         }
-        self.waiting.extend(last.map(|entry| PendingAppend { entry, head, reply }));
+        self.waiting.extend(last.map(|entry| PendingAppend {
+            entry,
+            head,
+            is_repeat: false,
+            reply,
+        }));
         Ok(())
     }
 
@@ -487,7 +504,11 @@ impl Task {
                 Err(Box::new((reply, LogsError::NotLeader { leader })))
             }
             (Ok(next), Some(question)) => {
-                self.asking.push_back((question, Appended { first: next, next }, reply));
+                self.asking.push_back((
+                    question,
+                    Appended { first: next, next, is_repeat: false },
+                    reply,
+                ));
                 Ok(())
             }
         }
@@ -701,14 +722,15 @@ impl Task {
             if is_leader && !is_safe {
                 break;
             }
-            let Some(PendingAppend { entry, head, reply }) = self.waiting.pop_front() else {
+            let Some(PendingAppend { entry, head, is_repeat, reply }) = self.waiting.pop_front()
+            else {
                 break;
             };
             // A repeated append may name an entry that was trimmed since.
             let is_trimmed = self.disk.purged().is_some_and(|last| entry.index <= last.index);
             let is_there = is_trimmed || self.disk.term(entry.index) == Some(entry.term);
             let answer = if is_leader && is_there {
-                Ok(Appended { first: head.first, next: head.next() })
+                Ok(Appended { first: head.first, next: head.next(), is_repeat })
             } else {
                 Err(LogsError::NotLeader { leader: self.replica.leader().map(|id| id.0) })
             };

@@ -22,7 +22,7 @@ async fn any_node_appends_and_follows_without_a_gap() {
     }
     let batch = vec![Bytes::from("20"), Bytes::from("21")];
     let appended = mesh.log(1, "a/b").await.append_batch(batch).await;
-    assert_eq!(appended, Ok(Appended { first: 20, next: 22 }));
+    assert_eq!(appended, Ok(Appended { first: 20, next: 22, is_repeat: false }));
     for mut tail in tails {
         for number in 0..22 {
             let event = tail.next().await.unwrap().unwrap();
@@ -100,7 +100,10 @@ async fn of_appends_at_one_place_one_succeeds() {
             while next < 60 {
                 match log.append_at(next, vec![at.to_string().into(), "-".into()]).await {
                     Ok(appended) => {
-                        assert_eq!(appended, Appended { first: next, next: next + 2 });
+                        assert_eq!(
+                            appended,
+                            Appended { first: next, next: next + 2, is_repeat: false }
+                        );
                         (next, won) = (next + 2, won + 1);
                     }
                     Err(LogsError::Moved { next: moved, .. }) => {

@@ -40,6 +40,8 @@ pub struct ListenerContext {
     pub tls: Option<Tls>,
     /// The address at which other machines reach a listener that listens on all addresses.
     pub outer_host: IpAddr,
+    /// The number of the node's HTTP port.
+    pub http_port: u16,
     /// The node's services with all rights.
     pub services: Services,
 }

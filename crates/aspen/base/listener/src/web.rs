@@ -13,6 +13,7 @@ use aspen_api::service::{Origin, Services};
 use aspen_api::{ApiError, ErrorCode};
 use aspen_part::TokenCheck;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
+use axum::http::HeaderValue;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::uri::{Authority, Scheme};
@@ -44,6 +45,8 @@ pub struct Web {
     access: Access,
     /// Checks tokens in the URL, if the page takes them.
     url_tokens: Option<TokenCheck>,
+    /// Whether pages of other sites reach the handler.
+    is_open_to_sites: bool,
     /// Where the program makes the value, for errors.
     made_at: &'static Location<'static>,
 }
@@ -77,6 +80,11 @@ impl<S: Sync> FromRequestParts<S> for OwnAddress {
         Ok(Self(format!("{}://{host}", if is_encrypted { "https" } else { "http" })))
     }
 }
+
+/// The `Origin` of a request from a web page. It is among the extensions of requests for a page that is
+/// [open to all sites](Web::open_to_sites).
+#[derive(Clone, Debug)]
+pub struct PageOrigin(pub HeaderValue);
 
 /// The services as callers of the HTTP port have them.
 #[derive(Clone)]
@@ -121,6 +129,7 @@ impl Web {
             routes,
             access: Access::Callers,
             url_tokens: None,
+            is_open_to_sites: false,
             made_at: Location::caller(),
         }
     }
@@ -136,6 +145,13 @@ impl Web {
     #[must_use]
     pub fn token_in_url(self, check: TokenCheck) -> Self {
         Self { url_tokens: Some(check), ..self }
+    }
+
+    /// Lets pages of all sites call, for a protocol that shows its token later. The handler gets a
+    /// [`PageOrigin`], and must ask such a caller for a token even where others need none.
+    #[must_use]
+    pub fn open_to_sites(self) -> Self {
+        Self { access: Access::Everyone, is_open_to_sites: true, ..self }
     }
 
     /// The routes with all that stands before their handlers.
@@ -232,8 +248,22 @@ async fn take_url_token(
     Ok(next.run(request).await)
 }
 
+/// Moves the `Origin` of a request for one of `paths` past the guard against other sites.
+fn take_origin(paths: &[&str], mut request: Request) -> Request {
+    if paths.contains(&request.uri().path())
+        && let Some(origin) = request.headers_mut().remove(ORIGIN)
+    {
+        request.extensions_mut().insert(PageOrigin(origin));
+    }
+    request
+}
+
 /// The HTTP port of a node, with the pages of all systems.
-pub struct HttpListener(Router, UrlTokens);
+pub struct HttpListener {
+    routes: Router,
+    url_tokens: UrlTokens,
+    open_to_sites: Arc<[&'static str]>,
+}
 
 impl HttpListener {
     /// A listener with these pages.
@@ -242,6 +272,8 @@ impl HttpListener {
         let mut known: Vec<(&str, &Location<'_>)> = Vec::new();
         let url_tokens =
             pages.iter().filter_map(|page| Some((page.path, page.url_tokens.clone()?))).collect();
+        let open_to_sites =
+            pages.iter().filter(|page| page.is_open_to_sites).map(|page| page.path).collect();
         for page in pages {
             let path = page.path;
             let second = page.made_at;
@@ -260,7 +292,8 @@ impl HttpListener {
         }
         let check_token = services.check_token.clone();
         let recognize = from_fn(move |request, next| recognize(check_token.clone(), request, next));
-        Ok(Self(all.layer(DefaultBodyLimit::max(MAX_WEB_BODY_BYTES)).layer(recognize), url_tokens))
+        let routes = all.layer(DefaultBodyLimit::max(MAX_WEB_BODY_BYTES)).layer(recognize);
+        Ok(Self { routes, url_tokens, open_to_sites })
     }
 }
 
@@ -278,9 +311,12 @@ impl Listener for HttpListener {
 
     async fn serve(self, listener: Acceptor, stop: Stop) -> io::Result<()> {
         let scheme = if listener.is_encrypted() { Scheme::HTTPS } else { Scheme::HTTP };
-        let routes = listener.hosts().clone().guard(self.0).layer(Extension(scheme));
-        let pages = self.1;
-        let url_tokens = from_fn(move |request, next| take_url_token(pages.clone(), request, next));
+        let routes = listener.hosts().clone().guard(self.routes).layer(Extension(scheme));
+        let pages = self.url_tokens;
+        let open_to_sites = self.open_to_sites;
+        let url_tokens = from_fn(move |request, next| {
+            take_url_token(pages.clone(), take_origin(&open_to_sites, request), next)
+        });
         serve_http(listener, routes.layer(url_tokens), stop).await;
         Ok(())
     }

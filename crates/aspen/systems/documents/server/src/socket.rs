@@ -17,7 +17,7 @@ use std::time::Duration;
 use aspen_api::service::{Caller, Origin};
 use aspen_api::{ApiError, ErrorCode, NamedRight, Role, Scope, invalid};
 use aspen_documents::{DocumentId, check_name};
-use aspen_listener::{Credentials, Refusal, Web};
+use aspen_listener::{Credentials, Refusal, Web, websocket};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
@@ -73,7 +73,8 @@ async fn open(
     shown: Credentials,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let response = frames::accept(request.headers())?;
+    let response = websocket::accept(request.headers())
+        .ok_or_else(|| invalid("this address is a WebSocket for automerge-repo"))?;
     let query = request.uri().query().unwrap_or_default().to_owned();
     let client = Client::new(library, shown.token().cloned(), &query).await?;
     let charge = client.charge(SESSION_MEMORY as usize).inspect_err(|error| {

@@ -1,37 +1,21 @@
-//! The server's side of WebSocket (RFC 6455), for binary messages without extensions.
+//! The WebSocket messages of an editor's connection. They are binary.
 //!
-//! Invariant: a message is charged as it arrives, and its buffer ends with it. Libraries allocate for the
-//! announced length and keep that buffer, so each connection could hold the largest message.
+//! Invariant: a message is charged as it arrives, and its buffer ends with it.
 
 use core::time::Duration;
 
 use aspen_api::{ApiError, ErrorCode, invalid};
 use aspen_documents::limits::MAX_IMPORT_BYTES;
-use axum::http::header::{
-    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
+use aspen_listener::websocket::{
+    self, BINARY, CLOSE, CONTINUATION, CONTROL_BYTES, FINAL, PING, PONG,
 };
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
-use data_encoding::BASE64;
 use net_task::Permit;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{MAX_SKIPPED_MESSAGE_BYTES, SOCKET_IDLE_TIMEOUT, SOCKET_MESSAGE_TIME};
 
-const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// The bits of a frame's first byte.
-const FINAL: u8 = 0x80;
-const CONTINUATION: u8 = 0;
-const BINARY: u8 = 2;
-const CLOSE: u8 = FINAL | 8;
-const PING: u8 = FINAL | 9;
-const PONG: u8 = FINAL | 10;
-/// The bit of a frame's second byte.
-const MASKED: u8 = 0x80;
-const CONTROL_BYTES: u64 = 125;
 /// Bytes that a client must read within [`SOCKET_IDLE_TIMEOUT`].
 const WRITE_BYTES: usize = 64 << 10;
 /// Bytes that are charged and read at once. A multiple of the length of a mask.
@@ -42,21 +26,6 @@ pub(super) enum Frame {
     Binary { bytes: Vec<u8>, _charge: Permit },
     Ping,
     Pong(Vec<u8>),
-}
-
-/// The answer to a client's handshake.
-pub(super) fn accept(headers: &HeaderMap) -> Result<Response, ApiError> {
-    let has = |name, value: &[u8]| {
-        headers.get(name).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(value))
-    };
-    let key = headers
-        .get(SEC_WEBSOCKET_KEY)
-        .filter(|_| has(UPGRADE, b"websocket") && has(SEC_WEBSOCKET_VERSION, b"13"))
-        .ok_or_else(|| invalid("this address is a WebSocket for automerge-repo"))?;
-    let proof = BASE64
-        .encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), KEY_SUFFIX].concat()).as_ref());
-    let headers = [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, &proof)];
-    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
 async fn within<T>(
@@ -96,13 +65,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut begun = None::<Instant>;
         let mut total = 0;
         loop {
-            let (first, len, mask) = within(SOCKET_IDLE_TIMEOUT, self.head()).await?;
+            let (first, len, mask) =
+                within(SOCKET_IDLE_TIMEOUT, websocket::read_head(&mut self.input)).await?;
             let mask = mask.ok_or_else(|| invalid("a client must mask its frames"))?;
             let spent = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
             let left = SOCKET_MESSAGE_TIME.checked_sub(spent).ok_or_else(too_slow)?;
             if matches!(first, PING | PONG | CLOSE) && len <= CONTROL_BYTES {
                 let mut payload = Vec::new();
-                within(left, self.payload(len, mask, &mut payload)).await?;
+                within(left, websocket::read_payload(&mut self.input, len, mask, &mut payload))
+                    .await?;
                 match first {
                     PING => drop(self.out.try_send(Frame::Pong(payload))),
                     PONG => {}
@@ -125,8 +96,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 let piece = (len - start).min(READ_BYTES as u64);
                 charge.resize(2 * (message.len() as u64 + piece))?;
                 let left = SOCKET_MESSAGE_TIME.saturating_sub(begun.elapsed());
-                within(left.min(SOCKET_IDLE_TIMEOUT), self.payload(piece, mask, &mut message))
-                    .await?;
+                within(
+                    left.min(SOCKET_IDLE_TIMEOUT),
+                    websocket::read_payload(&mut self.input, piece, mask, &mut message),
+                )
+                .await?;
             }
             if first & FINAL != 0 {
                 return Ok(if fits {
@@ -136,27 +110,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 });
             }
         }
-    }
-
-    /// The first byte of a frame, its length and its mask.
-    async fn head(&mut self) -> std::io::Result<(u8, u64, Option<u32>)> {
-        let [first, second] = self.input.read_u16().await?.to_be_bytes();
-        let len = match second & !MASKED {
-            126 => self.input.read_u16().await?.into(),
-            127 => self.input.read_u64().await?,
-            short => short.into(),
-        };
-        let mask = if second & MASKED == 0 { None } else { Some(self.input.read_u32().await?) };
-        Ok((first, len, mask))
-    }
-
-    async fn payload(&mut self, len: u64, mask: u32, out: &mut Vec<u8>) -> std::io::Result<()> {
-        let start = out.len();
-        let mask = mask.to_be_bytes();
-        out.resize(start + len as usize, 0);
-        self.input.read_exact(&mut out[start..]).await?;
-        out[start..].iter_mut().enumerate().for_each(|(index, byte)| *byte ^= mask[index % 4]);
-        Ok(())
     }
 }
 
@@ -195,11 +148,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     async fn frame(&mut self, first: u8, payload: &[u8]) -> Result<(), ApiError> {
-        let head = match payload.len() {
-            len @ ..126 => vec![first, len as u8],
-            len @ ..0x1_0000 => [[first, 126], (len as u16).to_be_bytes()].concat(),
-            len => [&[first, 127][..], &(len as u64).to_be_bytes()].concat(),
-        };
+        let head = websocket::head(first, payload.len());
         self.is_writing = true;
         for piece in [&head[..]].into_iter().chain(payload.chunks(WRITE_BYTES)) {
             within(SOCKET_IDLE_TIMEOUT, self.output.write_all(piece)).await?;

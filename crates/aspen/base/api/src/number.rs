@@ -78,6 +78,8 @@ pub mod family {
     pub const VOLUME: u16 = 800;
     /// The web console.
     pub const CONSOLE: u16 = 810;
+    /// The server for NATS clients.
+    pub const NATS: u16 = 820;
     /// The first family that is free for plugins.
     pub const FIRST_PLUGIN: u16 = 900;
     /// The last one.
@@ -119,6 +121,7 @@ pub mod family {
             NIX => "the Nix cache",
             VOLUME => "the volume service",
             CONSOLE => "the console",
+            NATS => "the NATS server",
             FIRST_PLUGIN..=LAST_PLUGIN => "a plugin",
             _ => "a newer version",
         }

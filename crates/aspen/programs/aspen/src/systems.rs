@@ -86,6 +86,7 @@ systems! {
     forge::part,
     aspen_s3::part,
     aspen_etcd::part,
+    aspen_nats::part,
     aspen_vault::part,
     aspen_dns_server::part,
     aspen_documents_server::part,

@@ -8,9 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_api::cluster::GetClusterState;
+use aspen_api::family;
 use aspen_api::kv::Consistency;
 use aspen_listener::Tls;
 use aspen_part::{Site, encryption};
+use aspen_secrets::limits::MAX_NODE_NAMES;
 use aspen_secrets::{HostName, SignNodeCertificate};
 use net_types::Backoff;
 use tokio::signal::unix::{SignalKind, signal};
@@ -69,15 +72,35 @@ fn names(http: &HttpSettings, own: IpAddr) -> Vec<HostName> {
     all.filter(|name| seen.insert(name.clone())).map(|text| HostName { text }).collect()
 }
 
+/// The node's own names, and the addresses of the other members if it serves NATS. When nats-py moves to
+/// another server, it checks that server's certificate against the address with which it began.
+async fn all_names(site: &Site, own: &[HostName]) -> Vec<HostName> {
+    let mut names = own.to_vec();
+    if site.others.families().iter().any(|it| it.number == family::NATS) {
+        let members =
+            site.others.ask(&GetClusterState {}).await.into_iter().flat_map(|it| it.nodes);
+        let addresses = members
+            .flat_map(|it| it.addr.addrs)
+            .map(|addr| HostName { text: addr.ip().to_string() });
+        for address in addresses {
+            if !names.contains(&address) && names.len() < MAX_NODE_NAMES {
+                names.push(address);
+            }
+        }
+    }
+    names
+}
+
 async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
     let path: PathBuf = site.folder.join(FILE);
-    let request = SignNodeCertificate { names };
+
     let mut backoff = Backoff::new(RETRY);
     let mut failures = 0;
     // New keys come with a new authority.
     let mut keys = CLUSTER_KEYS.watch(&site.store).consistency(Consistency::Stale);
     keys.changed().await;
     loop {
+        let request = SignNodeCertificate { names: all_names(&site, &names).await };
         let signed = site.others.ask(&request).await.map_err(|error| error.message);
         let stored = signed.and_then(|pem| {
             encryption::write(&path, pem.expose().as_bytes()).map_err(|error| error.to_string())
@@ -94,8 +117,13 @@ async fn renew(site: Site, tls: Tls, names: Vec<HostName>) {
         // A clock that was set back makes the certificate begin in the future.
         let signed_ms = site.member.wall().0;
         while site.member.wall().0.abs_diff(signed_ms) < RENEWAL_MS {
-            if tokio::time::timeout(LOOK, keys.changed()).await.is_ok() {
+            let members_change = site.member.members_change();
+            if all_names(&site, &names).await != request.names {
                 break;
+            }
+            tokio::select! {
+                () = keys.changed() => break,
+                _ = tokio::time::timeout(LOOK, members_change) => {}
             }
         }
     }

@@ -36,7 +36,7 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 33] = [
+pub(crate) const SHARED: [&str; 34] = [
     "auto-compaction",
     "blob-cache-mib",
     "compress-blobs",
@@ -61,6 +61,7 @@ pub(crate) const SHARED: [&str; 33] = [
     "max-clients",
     "max-connections",
     NAME,
+    "nats-port",
     "plugin-signatures",
     "proxy-allow",
     "s3-memory-mib",

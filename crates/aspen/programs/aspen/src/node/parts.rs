@@ -173,7 +173,8 @@ impl Parts {
         metrics.register(host.logs().collector())?;
         metrics.register(host.blobs().collector())?;
         let own_services = member.reach.own.clone();
-        open_listeners(&mut listeners, part_listeners, &settings.http, own, own_services).await?;
+        open_listeners(&mut listeners, part_listeners, &settings.http, [own, http], own_services)
+            .await?;
         remember_tokens(&folder, &settings.tokens)?;
         let mut work = JoinSet::new();
         for task in part.work {
@@ -415,7 +416,7 @@ async fn open_listeners(
     listeners: &mut Listeners,
     closed: Vec<PartListener>,
     http: &HttpSettings,
-    own: SocketAddr,
+    [own, http_addr]: [SocketAddr; 2],
     services: Services,
 ) -> Result<(), RunError> {
     let all: IpAddr = match http.addr {
@@ -428,8 +429,9 @@ async fn open_listeners(
         let config = http.config_of(listener.port);
         let tls = http.tls.clone();
         let services = services.clone();
-        let addr =
-            listener.open(listeners, ListenerContext { config, tls, outer_host, services }).await?;
+        let context =
+            ListenerContext { config, tls, outer_host, http_port: http_addr.port(), services };
+        let addr = listener.open(listeners, context).await?;
         tracing::info!("listening: {name}={addr}");
     }
     Ok(())

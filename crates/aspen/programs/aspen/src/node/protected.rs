@@ -13,7 +13,7 @@ use aspen_kv::{Intercepted, ReplicatedState, Store};
 use aspen_part::AnyStore;
 
 /// The start of the keys, and the commands of `aspen` that change them, if any does.
-const PROTECTED: [(&str, &str); 31] = [
+const PROTECTED: [(&str, &str); 32] = [
     ("__secrets:", "secret"),
     ("_sys:issued-token/", "token"),
     ("_sys:name/", "user"),
@@ -40,6 +40,8 @@ const PROTECTED: [(&str, &str); 31] = [
     // What other clusters may read and write.
     ("_sys:federation/", "federation"),
     ("__aspen_origin:", "federation"),
+    // A forged stream would store subjects that its author may not read.
+    ("_sys:nats/", ""),
     // Nodes load these rows without the limits that a change must pass.
     ("_sys:doc/", "doc"),
     ("_sys:volume/", "volume"),

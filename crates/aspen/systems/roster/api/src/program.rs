@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::limits::{SYNC_PAUSE, SYNC_WAIT};
 use crate::peers::{Own, Peers};
-use crate::{Announcement, GetProgramRights, SyncProgram, mesh_rights};
+use crate::{Announcement, GetProgramRights, ProgramRights, SyncProgram, mesh_rights};
 
 /// Time between two attempts while no leader answers. It is well below the grace of a new roster.
 const RETRY: Duration = Duration::from_millis(500);
@@ -48,16 +48,31 @@ impl Program {
     /// nothing.
     #[net_task::boxed]
     pub async fn bind(client: &Client) -> Result<Self, ApiError> {
-        let granted = client.send(GetProgramRights {}).await?;
+        Self::start(client, &client.send(GetProgramRights {}).await?, false)
+    }
+
+    /// The same for a member that passes on the events of another protocol, and knows its rights itself. Such
+    /// programs do not meet each other, so no event is passed on twice.
+    pub fn gateway(client: &Client, granted: &ProgramRights) -> Result<Self, ApiError> {
+        Self::start(client, granted, true)
+    }
+
+    fn start(client: &Client, granted: &ProgramRights, is_gateway: bool) -> Result<Self, ApiError> {
         let guest_key =
-            granted.guest_key.and_then(|key| key[..].try_into().ok()).map(MeshSecret::new);
+            granted.guest_key.as_ref().and_then(|key| key[..].try_into().ok()).map(MeshSecret::new);
         let parent = guest_key.is_none().then(|| client.node().clone());
         let (sender, own) = watch::channel(Own::new());
         let (node, peers) = bind(client.node(), guest_key, Peers::new(sender))?;
         let rights = Some(mesh_rights(&granted.rights));
         node.with_protocol(peers, |_, cx| cx.set_rights(cx.identity().entity_id(), rights));
-        let mut follower =
-            Follower { client: client.on(node.clone()), peers, own, parent, sequence: 0 };
+        let mut follower = Follower {
+            client: client.on(node.clone()),
+            peers,
+            own,
+            parent,
+            sequence: 0,
+            is_gateway,
+        };
         let (refused, refusal) = watch::channel(None);
         let (is_wanted, mut wanted) = watch::channel(false);
         let (entered, entry) = watch::channel(None);
@@ -129,6 +144,7 @@ struct Follower {
     /// The node that follows changes of the mesh secret, in a cluster without guests.
     parent: Option<MeshNode>,
     sequence: u64,
+    is_gateway: bool,
 }
 
 impl Drop for Follower {
@@ -156,6 +172,7 @@ impl Follower {
                 .collect(),
             cursor,
             wait_ms: wait.as_millis() as u64,
+            is_gateway: self.is_gateway,
         };
         let answer = async {
             if wait.is_zero() {

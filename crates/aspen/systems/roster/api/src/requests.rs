@@ -114,6 +114,8 @@ request! {
         pub cursor: RosterCursor,
         /// How long to wait, at most five seconds.
         pub wait_ms: u64,
+        /// Whether it passes on the events of another protocol. Gateways do not meet each other.
+        pub is_gateway: bool = false,
     }
     number: family::PROGRAM, 1;
     reply: RosterChanges;

@@ -23,6 +23,7 @@ pub(crate) struct Registration {
     pub(crate) token: Option<ShownToken>,
     pub(crate) sequence: u64,
     pub(crate) until: Instant,
+    pub(crate) is_gateway: bool,
 }
 
 pub(crate) struct Roster {
@@ -110,9 +111,11 @@ impl Roster {
         let fresh = RosterCursor { epoch: self.epoch, change: 0, start: self.last_change };
         let cursor = if is_reset { fresh } else { cursor };
         let is_peer = |entity: EntityId, theirs: &Rights| entity != reader && rights.meets(theirs);
+        let is_gateway = self.programs.get(&reader).is_some_and(|(_, it)| it.is_gateway);
         let changed = self.by_change.range((Excluded(cursor.change), Unbounded));
         let mut changed = changed
             .filter_map(|(_, entity)| self.programs.get(entity))
+            .filter(|(_, it)| !(is_gateway && it.is_gateway))
             .filter(|(_, it)| is_peer(it.entry.addr.entity_id, &it.rights));
         let entries =
             changed.by_ref().take(PAGE_PROGRAMS).map(|(_, it)| it.entry.clone()).collect();
@@ -160,7 +163,15 @@ mod tests {
         let addr = PeerAddr::direct(entity(number), ([10, 0, 0, 1], 1).into());
         let entry =
             RosterEntry { addr, name: String::new(), rights: named, announcements: Vec::new() };
-        Registration { entry, rights, team, token: None, sequence: 1, until: Instant::now() }
+        Registration {
+            entry,
+            rights,
+            team,
+            token: None,
+            sequence: 1,
+            until: Instant::now(),
+            is_gateway: false,
+        }
     }
 
     /// A caller of `shop.` that follows a roster.

@@ -194,7 +194,7 @@ async fn sync(
     caller: Caller,
     request: SyncProgram,
 ) -> Result<RosterChanges, ApiError> {
-    let SyncProgram { sequence, addr, announcements, mut cursor, wait_ms } = request;
+    let SyncProgram { sequence, addr, announcements, mut cursor, wait_ms, is_gateway } = request;
     let (entity, name, named) = keeper.identify(&caller).await?;
     let rights = mesh_rights(&named);
     let Caller { team, token, .. } = caller;
@@ -206,7 +206,8 @@ async fn sync(
         announcements,
     };
     let until = Instant::now() + PROGRAM_TTL;
-    let program = Registration { entry, rights: rights.clone(), team, token, sequence, until };
+    let program =
+        Registration { entry, rights: rights.clone(), team, token, sequence, until, is_gateway };
     let is_changed = keeper.with(|roster| {
         let is_changed = roster.rights(entity) != Some(&named);
         if roster.register(program)? {

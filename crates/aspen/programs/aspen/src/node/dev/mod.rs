@@ -31,6 +31,7 @@ const MAX_NODES: u8 = 9;
 
 /// The flags whose values rise by one from node to node.
 const ETCD_PORT: &str = "--etcd-port";
+const NATS_PORT: &str = "--nats-port";
 const DNS_PORT: &str = "--dns-port";
 const SQL_PORT: &str = "--sql-port";
 /// The flags with a list of values, which the nodes take in turn.
@@ -67,6 +68,9 @@ pub(crate) struct DevArguments {
     /// Serve etcd clients. The first node takes this port, the others those that follow
     #[arg(long, value_name = "PORT")]
     etcd_port: Option<u16>,
+    /// Serve NATS clients. The first node takes this port, the others those that follow
+    #[arg(long, value_name = "PORT")]
+    nats_port: Option<u16>,
     /// Answer DNS queries. The first node takes this port, the others those that follow
     #[arg(long, value_name = "PORT")]
     dns_port: Option<u16>,
@@ -102,6 +106,7 @@ impl DevArguments {
             ("--election-timeout-max-ms", self.election_timeout_max_ms),
             ("--max-clients", self.max_clients.map(u64::from)),
             (ETCD_PORT, self.etcd_port.map(u64::from)),
+            (NATS_PORT, self.nats_port.map(u64::from)),
             (DNS_PORT, self.dns_port.map(u64::from)),
             (SQL_PORT, self.sql_port.map(u64::from)),
         ];
@@ -115,7 +120,7 @@ impl DevArguments {
 /// The flags of one node.
 fn flags_of(number: u64, flags: &[String]) -> Vec<String> {
     let mut flags = flags.to_vec();
-    for name in [ETCD_PORT, DNS_PORT, SQL_PORT] {
+    for name in [ETCD_PORT, NATS_PORT, DNS_PORT, SQL_PORT] {
         let port = flags.iter().position(|flag| flag == name).map(|at| at + 1);
         if let Some(port) = port.and_then(|at| flags.get_mut(at))
             && let Ok(first) = port.parse::<u64>()

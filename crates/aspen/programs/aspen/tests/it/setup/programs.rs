@@ -22,6 +22,7 @@ fn claim(client: &Client, method: &str) -> SyncProgram {
     let capabilities = CapabilitySet::builder().serves(method).build().unwrap().into();
     let body = Offer { capabilities, ..Offer::default() }.encode().unwrap().into();
     SyncProgram {
+        is_gateway: false,
         sequence: 1,
         addr: PeerAddr::direct(client.node().entity_id(), client.node().local_addr()),
         announcements: vec![Announcement { topic: Topic::OFFER.0.into(), body }],

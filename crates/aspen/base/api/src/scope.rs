@@ -283,6 +283,11 @@ impl NamedRight {
         if scope.rules().names == Names::Domains && prefix.len() > 1 && prefix.ends_with('.') {
             prefix.pop();
         }
+        // NATS writes the prefix `orders.` as `orders.>`.
+        let has_subjects = matches!(scope, Scope::Publish | Scope::Subscribe | Scope::Consume);
+        if has_subjects && (prefix == ">" || prefix.ends_with(".>")) {
+            prefix.pop();
+        }
         (prefix.len() <= MAX_SCOPE_PREFIX_BYTES).then_some(Self { scope, role, prefix })
     }
 

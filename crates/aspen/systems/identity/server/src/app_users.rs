@@ -58,7 +58,16 @@ fn check_end(capability: &Capability) -> Result<(), ApiError> {
     {
         return Ok(());
     }
-    Err(invalid(format!("{text} would include {text}2. Give {text}/, and use names below that")))
+    let for_nats = if capability.is_in(&[Scope::Logs]) {
+        format!(", or {text}$ for one stream of NATS")
+    } else if capability.is_in(&[Scope::Publish, Scope::Subscribe]) {
+        format!(", or {text}.> for subjects of NATS")
+    } else {
+        String::new()
+    };
+    Err(invalid(format!(
+        "{text} would include {text}2. Give {text}/, and use names below that{for_nats}"
+    )))
 }
 
 fn check_grant(right: &NamedRight) -> Result<(), ApiError> {

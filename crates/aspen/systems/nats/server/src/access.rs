@@ -19,6 +19,9 @@ pub(crate) const ORIGIN: Origin = Origin::Listener("nats");
 /// Time between two checks of the token of an application's user, whose grants change without notice.
 const GRANT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Each service of the clients' framework `micro` answers questions about itself below this prefix.
+const SERVICE_DISCOVERY: &str = "$SRV.";
+
 /// The rights of a client. Without a token, they cover everything.
 #[derive(Default)]
 pub(crate) struct Access {
@@ -106,6 +109,13 @@ impl Access {
         let prefix = literal_prefix(filter);
         self.covers(Scope::Consume, prefix)
             || (!is_in_group && self.covers(Scope::Subscribe, prefix))
+            || (prefix.starts_with(SERVICE_DISCOVERY) && self.may_serve())
+    }
+
+    /// Whether it is a program that may get requests.
+    fn may_serve(&self) -> bool {
+        let mut scopes = self.prefixes.iter().flatten().map(|(scope, _)| scope);
+        !self.has_grants() && scopes.any(|scope| matches!(scope, Scope::Subscribe | Scope::Consume))
     }
 
     /// `FORBIDDEN`, with the missing capability, unless the token covers `needs`.

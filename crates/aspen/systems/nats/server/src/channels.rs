@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{MAX_CHANNEL_FEEDS, MAX_PUBLISHED_CHANNELS};
-use crate::message::{Headers, INBOX, Message};
+use crate::message::{Headers, Message, is_inbox};
 use crate::server::Server;
 
 /// Time in which subscribers hear of a new channel. They get its events from the first one on.
@@ -160,7 +160,7 @@ impl Channels {
     ) -> Option<Arc<Feed>> {
         let word = match filter.split('.').next() {
             Some("*" | ">") => "",
-            Some(_) | None => channel_of(filter).filter(|_| !filter.starts_with(INBOX))?,
+            Some(_) | None => channel_of(filter).filter(|_| !is_inbox(filter))?,
         };
         // The SDKs name their groups in the same way, so both kinds of members share a group.
         let group = if queue.is_empty() { String::new() } else { format!("{queue} {filter}") };

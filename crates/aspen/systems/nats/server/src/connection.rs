@@ -21,7 +21,7 @@ use crate::channels::LastChannel;
 use crate::jetstream::Requests;
 use crate::limits::{CONNECT_TIMEOUT, LINK_PENDING_BYTES, PING_INTERVAL};
 use crate::links;
-use crate::message::{INBOX, Message};
+use crate::message::{Message, is_inbox};
 use crate::protocol::{self, Connect, Fatal, INVALID, Operation, is_subject};
 use crate::server::Server;
 use crate::session::Session;
@@ -291,7 +291,11 @@ impl<'a> Reader<'a> {
             Operation::Publish(message) => self.publish(message).await,
             Operation::Subscribe { filter, queue, sid } => {
                 self.needs_sync = true;
-                session.subscribe(filter, queue, sid).await
+                let is_subscribed = session.subscribe(filter, queue, sid).await;
+                if is_subscribed && is_subject(filter) {
+                    self.requests.resume(session, filter).await;
+                }
+                is_subscribed
             }
             Operation::Unsubscribe { sid, after } => {
                 session.unsubscribe(sid, after);
@@ -327,7 +331,7 @@ impl<'a> Reader<'a> {
             session.error("Invalid Publish Subject");
             return false;
         }
-        let is_reply = subject.starts_with(INBOX);
+        let is_reply = is_inbox(subject);
         if !is_reply
             && !self.access.may_publish(subject)
             && !session.is_allowed(|it| it.may_publish(subject)).await

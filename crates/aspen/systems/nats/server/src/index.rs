@@ -7,7 +7,7 @@ use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
 
-use crate::message::INBOX;
+use crate::message::is_inbox;
 
 /// Values by their filters. Each value has an id that no other value of its filter has.
 pub(crate) struct Index<T> {
@@ -82,10 +82,10 @@ impl<T> Index<T> {
 
     /// Visits the value of each filter that matches. No wildcard matches the first word of an inbox.
     pub(crate) fn visit<'a>(&'a self, subject: &str, visit: &mut impl FnMut(&'a T)) {
-        let Some(rest) = subject.strip_prefix(INBOX) else {
+        let Some((first, rest)) = subject.split_once('.').filter(|_| is_inbox(subject)) else {
             return self.visit_below(Some(subject), visit);
         };
-        if let Some(inboxes) = self.literals.get(&INBOX[..INBOX.len() - 1]) {
+        if let Some(inboxes) = self.literals.get(first) {
             inboxes.visit_below(Some(rest), visit);
         }
     }

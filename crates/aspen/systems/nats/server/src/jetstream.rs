@@ -178,6 +178,22 @@ impl Requests {
         }
     }
 
+    /// Continues the ordered consumer that has delivered to a subject, now that the client has subscribed to it.
+    pub(crate) async fn resume(&mut self, session: &Arc<Session>, subject: &str) {
+        if let Some(own) = delivery::resumption(session, subject) {
+            return session.set_resumption(subject, &own);
+        }
+        let resumption = session.server.router.resumption(subject);
+        if let Some((stream, json)) = resumption.as_ref().and_then(|it| it.split_once(' ')) {
+            let subject = &format!("$JS.API.CONSUMER.CREATE.{stream}");
+            self.handle(
+                session,
+                Message { subject, payload: json.as_bytes(), ..Message::default() },
+            )
+            .await;
+        }
+    }
+
     /// Appends a message to the stream that has its subject.
     pub(crate) async fn store(
         &mut self,

@@ -29,6 +29,7 @@ mod message;
 mod outbox;
 mod part;
 mod protocol;
+mod resumption;
 mod router;
 mod server;
 mod session;

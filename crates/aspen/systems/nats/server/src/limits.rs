@@ -59,6 +59,12 @@ pub const MAX_STREAM_CONFIG_BYTES: usize = 16 << 10;
 pub const MAX_PUSH_CONSUMERS: usize = 16_384;
 /// Maximum number of consumers that one connection reads at once; each holds up to 2 MiB of messages.
 pub const MAX_CLIENT_CONSUMERS: usize = 1_024;
+/// Maximum number of ended ordered consumers that can be resumed; about 600 bytes each at each server.
+pub const MAX_RESUMPTIONS: usize = 65_536;
+/// Maximum size in bytes of the settings of an ordered consumer that can be resumed.
+pub const MAX_RESUMPTION_BYTES: usize = 2 << 10;
+/// The least time for which an ordered consumer can be resumed.
+pub const RESUMPTION_TIME: Duration = Duration::from_secs(300);
 /// Maximum number of pull requests of one connection that wait for one consumer.
 pub const MAX_WAITING_PULLS: usize = 512;
 /// Maximum number of subjects whose last message a server remembers, over all streams; about 100 bytes each.

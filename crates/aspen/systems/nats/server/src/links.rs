@@ -284,11 +284,15 @@ impl Reader<'_> {
                     queue: queue.into(),
                     owner,
                     place,
+                    resumption: OnceLock::new(),
                 };
                 router.subscribe(self.subscriptions.entry(id).insert_entry(Arc::new(new)).get());
             }
             Some(Received::Control(Frame::Unsubscribe { id })) => {
                 self.subscriptions.remove(&id).inspect(|it| router.forget_remote(it));
+            }
+            Some(Received::Control(Frame::Resumable { id, resumption })) => {
+                self.subscriptions.get(&id).map(|it| it.resumption.set(resumption.into()));
             }
             Some(Received::Control(Frame::Sync(number))) => self.link.send(&Frame::Synced(number)),
             Some(Received::Control(Frame::Synced(number))) => {

@@ -4,8 +4,11 @@ use std::fmt::Display;
 
 use net_node::{EventHeader, InvalidMetadata, Metadata};
 
-/// Subjects that begin so belong to the connection that subscribes to them.
-pub(crate) const INBOX: &str = "_INBOX.";
+/// Whether a subject belongs to the connection that subscribes to it. The first word may be longer, as in the
+/// usual custom prefix `_INBOX_alice`.
+pub(crate) fn is_inbox(subject: &str) -> bool {
+    subject.starts_with("_INBOX") && subject.contains('.')
+}
 
 /// A message. An empty `reply` or `headers` means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,15 +10,17 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use net_node::NodeId;
+use tokio::time::Instant;
 
 use crate::channels::Feed;
 use crate::index::Index;
 use crate::limits::{LINK_PENDING_BYTES, MAX_SUBSCRIPTIONS};
 use crate::links::{Frame, Link, Target};
-use crate::message::{INBOX, Message};
+use crate::message::{Message, is_inbox};
+use crate::resumption::{Resumption, Resumptions};
 use crate::session::Session;
 
 pub(crate) struct Subscription {
@@ -30,6 +32,7 @@ pub(crate) struct Subscription {
     /// Stands for the holder of its client's token.
     pub(crate) owner: u64,
     pub(crate) place: Place,
+    pub(crate) resumption: OnceLock<Resumption>,
 }
 
 pub(crate) enum Place {
@@ -74,7 +77,7 @@ impl Subscription {
 
 /// The word that names the inbox of a subject or a filter.
 pub(crate) fn inbox_of(subject: &str) -> Option<&str> {
-    subject.strip_prefix(INBOX)?.split('.').next()
+    is_inbox(subject).then(|| subject.split('.').nth(1))?
 }
 
 /// What became of a message.
@@ -107,6 +110,7 @@ struct Routes {
     /// The owner of each inbox, and the number of its subscriptions.
     inboxes: HashMap<Box<str>, (u64, usize)>,
     links: BTreeMap<NodeId, Arc<Link>>,
+    ended: Resumptions,
 }
 
 impl Routes {
@@ -125,6 +129,9 @@ impl Routes {
             if entry.get().1 == 0 {
                 entry.remove();
             }
+        }
+        if let Some(resumption) = subscription.resumption.get() {
+            self.ended.insert(&subscription.filter, resumption.clone(), Instant::now());
         }
         self.index.remove(&subscription.filter, subscription.id);
     }
@@ -195,6 +202,24 @@ impl Router {
         }
     }
 
+    pub(crate) fn set_resumption(&self, subscription: &Subscription, resumption: &Resumption) {
+        let routes = self.read();
+        if subscription.resumption.set(resumption.clone()).is_ok() {
+            let frame = Frame::Resumable { id: subscription.id, resumption };
+            routes.links.values().for_each(|link| link.send(&frame));
+        }
+    }
+
+    /// How to resume the consumer of an earlier subscription. Its server may not know yet that it has ended.
+    pub(crate) fn resumption(&self, subject: &str) -> Option<Resumption> {
+        let routes = self.read();
+        let mut found = routes.ended.get(subject);
+        routes
+            .index
+            .visit(subject, &mut |it| found = it.resumption.get().cloned().or(found.take()));
+        found
+    }
+
     pub(crate) fn forget_remote(&self, subscription: &Subscription) {
         self.write().remove(subscription);
     }
@@ -204,6 +229,9 @@ impl Router {
         let mut routes = self.write();
         for subscription in routes.local.values().filter(|it| it.is_visible()) {
             link.send(&subscription.announcement());
+            if let Some(resumption) = subscription.resumption.get() {
+                link.send(&Frame::Resumable { id: subscription.id, resumption });
+            }
         }
         if let Some(replaced) = routes.links.insert(link.node, link.clone()) {
             replaced.outbox.close();

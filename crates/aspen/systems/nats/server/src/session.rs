@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use aspen_api::ApiError;
 use net_types::lock;
@@ -15,6 +15,7 @@ use crate::limits::{MAX_CLIENT_SUBSCRIPTIONS, MAX_PENDING_BYTES};
 use crate::message::{Headers, Message};
 use crate::outbox::Outbox;
 use crate::protocol::{Connect, is_filter};
+use crate::resumption::Resumption;
 use crate::router::{Local, Place, Subscription, inbox_of};
 use crate::server::Server;
 
@@ -116,11 +117,24 @@ impl Session {
         !self.server.router.find(subject, |it| self.owns(it)).is_empty()
     }
 
+    /// Lets its subscriptions to exactly this subject resume a consumer.
+    pub(crate) fn set_resumption(&self, subject: &str, resumption: &Resumption) {
+        let router = &self.server.router;
+        for subscription in router.find(subject, |it| self.owns(it) && *it.filter == *subject) {
+            router.set_resumption(&subscription, resumption);
+        }
+    }
+
     /// Adds a subscription. Returns false after it has told the client why not.
     pub(crate) async fn subscribe(self: &Arc<Self>, filter: &str, queue: &str, sid: &str) -> bool {
         let server = &self.server;
         if !is_filter(filter) {
             self.error("Invalid Subject");
+            return false;
+        }
+        // Such a subscription would stay empty, and its client would take that for good news.
+        if ["$JS.", "$KV.", "$SYS."].iter().any(|start| filter.starts_with(start)) {
+            self.deny(&format!("Subscription to {filter:?}: Aspen sends no messages there"));
             return false;
         }
         let owner = self.access().owner;
@@ -155,6 +169,7 @@ impl Session {
             queue: queue.into(),
             owner,
             place: Place::Local(local),
+            resumption: OnceLock::new(),
         };
         let new = Arc::new(new);
         if lock(&self.subscriptions).len() >= MAX_CLIENT_SUBSCRIPTIONS

@@ -258,6 +258,20 @@ const cases = {
     assert.ok(await bucket.destroy());
   },
 
+  async "buckets: a watch continues after a reconnect"({ nc, other, name }) {
+    const bucket = await new Kvm(jetstream(nc, patient)).create(name);
+    await bucket.put("a", "1");
+    const seen = [];
+    const watch = await bucket.watch();
+    const watching = take(watch, Infinity, (it) => seen.push(it.string()));
+    await until(() => seen, ["1"]);
+    await nc.reconnect();
+    await (await new Kvm(jetstream(other, patient)).open(name)).put("b", "2");
+    await until(() => seen, ["1", "2"]);
+    watch.stop();
+    await watching;
+  },
+
   async "buckets: a watch of several keys, for updates only"({ nc, name }) {
     const bucket = await new Kvm(jetstream(nc, patient)).create(name);
     await bucket.put("a", "old");

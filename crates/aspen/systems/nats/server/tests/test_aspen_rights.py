@@ -3,7 +3,8 @@
 import asyncio
 
 import nats
-from case import Case, answer_empty, fetch, flush, take, texts, until
+import nats.micro
+from case import Case, answer_empty, fetch, flush, retry, take, texts, until
 from servers import WAIT
 
 
@@ -65,6 +66,33 @@ class Rights(Case):
         for old_style in False, True:
             await caller.request(f"{self.name}.a", b"", timeout=WAIT, old_style=old_style)
         self.assertEqual(self.errors, [])
+
+    async def test_a_service_with_rights_as_nats_writes_them(self):
+        service = await nats.micro.add_service(await self.holder(f"consume:{self.name}.>"), name=self.name, version="1.0.0")
+        await service.add_endpoint(name="a", subject=f"{self.name}.a", handler=answer_empty)
+        token = await self.token(f"publish:{self.name}.>", "publish:$SRV.>")
+        caller = await self.connect(2, token=token, inbox_prefix="_INBOX_caller")
+        for subject in f"{self.name}.a", f"$SRV.PING.{self.name}":
+            await retry(lambda: caller.request(subject, b"", timeout=WAIT))
+        self.assertEqual(self.errors, [])
+
+    async def test_a_right_to_one_stream(self):
+        await self.add_stream()
+        await self.fill("a")
+        await (await self.holder_js(f"log-read:{self.name}$")).get_msg(self.stream, 1)
+        with self.fails(403):
+            await (await self.holder_js(f"log-read:{self.name[:-1]}$")).get_msg(self.stream, 1)
+
+    async def test_a_reader_may_create_a_bucket_that_exists(self):
+        await self.js.create_key_value(bucket=self.name)
+        reader = await self.holder_js(f"read:nats/{self.name}/")
+        await reader.create_key_value(bucket=self.name)
+        with self.fails(403):
+            await reader.create_key_value(bucket=self.name, ttl=1)
+
+    async def test_a_subscription_to_advisories_is_refused(self):
+        await self.nc.subscribe("$JS.EVENT.ADVISORY.>")
+        await self.assert_violation("Subscription", "$JS.EVENT.ADVISORY.>")
 
     async def test_wildcards_match_no_inbox(self):
         spy = await self.connect(0)

@@ -147,6 +147,16 @@ class Buckets(Case):
         await until(lambda: self.value(bucket, "a"), None)
         await bucket.create("a", b"2")
 
+    async def test_a_new_ttl_applies_to_existing_keys(self):
+        bucket = await self.bucket()
+        await bucket.put("a", b"1")
+        config = (await bucket.status()).stream_info.config
+        for seconds in 3600, 0:
+            await self.js.update_stream(config, max_age=seconds, duplicate_window=1)
+        self.assertEqual(await self.value(bucket, "a"), b"1")
+        await self.js.update_stream(config, max_age=1, duplicate_window=1)
+        await until(lambda: self.value(bucket, "a"), None)
+
     async def test_one_key_expires(self):
         bucket = await self.bucket(limit_marker_ttl=60)
         await bucket.create("lasting", b"1")

@@ -74,6 +74,22 @@ class Push(Case):
         await self.other.subscribe(self.all, cb=collect(got), flow_control=True, idle_heartbeat=1)
         await until(lambda: sequences(got), list(range(1, 101)))
 
+    async def test_an_ordered_consumer_continues_at_another_server(self):
+        await self.fill("a")
+        first = await self.connect(1)
+        inbox = await first.subscribe(first.new_inbox())
+        options = {"ack_policy": "none", "max_deliver": 1, "flow_control": True, "idle_heartbeat": 30}
+        await first.jetstream(timeout=WAIT).add_consumer(
+            self.stream, deliver_subject=inbox.subject, deliver_policy="new", inactive_threshold=300, **options
+        )
+        await first.close()
+        second = await self.connect(2)
+        inbox = await second.subscribe(inbox.subject)
+        await self.settle(second, self.nc)
+        await self.fill("b")
+        [message] = await take(inbox, 1)
+        self.assertEqual((message.data, message.metadata.sequence.consumer), (b"b", 1))
+
     async def test_an_ordered_consumer(self):
         await self.fill("ab" * 50)
         subscription = await self.other.subscribe(f"{self.name}.b", ordered_consumer=True)

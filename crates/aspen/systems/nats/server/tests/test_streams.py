@@ -232,6 +232,36 @@ class Streams(Case):
         await third.ack_sync(WAIT)
         await until(self.state, (0, 5, 4))
 
+    async def test_a_new_consumer_of_a_work_queue_repeats_no_work(self):
+        await self.add_stream(retention="workqueue")
+        await self.fill("abc")
+        for message in (await fetch(await self.pull(), 3))[1:]:
+            await message.ack_sync(WAIT)
+        await self.js.delete_consumer(self.stream, "worker")
+        await self.fill("d")
+        messages = await fetch(await self.pull("next"), 2)
+        self.assertEqual(texts(messages), ["a", "d"])
+        for message in messages:
+            await message.ack_sync(WAIT)
+        await until(self.state, (0, 5, 4))
+
+    async def test_a_wider_filter_gets_the_earlier_messages_of_a_work_queue(self):
+        await self.add_stream(retention="workqueue")
+        await self.fill("ba")
+        await (await fetch(await self.pull(filter_subject=f"{self.name}.a"), 1))[0].ack_sync(WAIT)
+        await self.fill("c")
+        messages = await fetch(await self.pull(filter_subject=f"{self.name}.*"), 2)
+        self.assertEqual(texts(messages), ["b", "c"])
+
+    async def test_the_consumers_of_a_work_queue_cannot_overlap(self):
+        await self.add_stream(retention="workqueue")
+        await self.pull(filter_subject=f"{self.name}.a")
+        with self.fails(400, 10100):
+            await self.pull("other", filter_subject=f"{self.name}.*")
+        with self.fails(400, 10099):
+            await self.pull("other")
+        await self.pull("svc@host:1", filter_subject=f"{self.name}.b")
+
     async def test_a_work_queue_keeps_messages_without_a_consumer(self):
         await self.add_stream(retention="workqueue")
         await self.fill("aba")

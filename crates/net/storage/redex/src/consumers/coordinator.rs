@@ -19,7 +19,7 @@ use super::group::Group;
 use super::protocol::{Action, GroupOptions, Receipt, Reply, Request};
 use super::state::{Change, StateLog};
 use super::state_log;
-use super::work_queue::Trimmer;
+use super::work_queue::WorkQueue;
 use crate::limits::{
     MAX_FETCH_BYTES, MAX_GROUP_NAME_BYTES, MAX_GROUPS, MAX_UNACKNOWLEDGED,
     MAX_WAITING_GROUP_REQUESTS,
@@ -69,6 +69,7 @@ fn start(source: Log, state: Log) -> mpsc::Sender<(Request, Responder)> {
             source,
             groups: BTreeMap::new(),
             removed: Vec::new(),
+            queue: WorkQueue::default(),
             replies: Vec::new(),
         };
         let Err(error) = coordinator.run(state, &mut inbox).await else { return };
@@ -87,6 +88,7 @@ struct Coordinator {
     groups: BTreeMap<String, Dispatcher>,
     /// Removals of groups that are not stored yet.
     removed: Vec<Change>,
+    queue: WorkQueue,
     replies: Replies,
 }
 
@@ -94,12 +96,14 @@ impl Coordinator {
     async fn run(&mut self, log: Log, inbox: &mut Inbox) -> LogsResult<()> {
         let (mut state, saved) = StateLog::load(log.clone()).await?;
         for (name, (header, rows)) in saved {
-            self.groups.insert(name, Dispatcher::new(Group::restore(header, rows))?);
+            if !self.queue.restore(&name, &header, &rows)? {
+                self.groups.insert(name, Dispatcher::new(Group::restore(header, rows))?);
+            }
         }
         let mut used = Instant::now();
         let mut next_tick = used + TICK;
         let mut wake_at = next_tick;
-        let mut trimmer = Trimmer::default();
+
         while (used.elapsed() < IDLE_TIMEOUT || self.may_expire()) && StateLog::is_led_here(&log) {
             let mut requests = Vec::new();
             tokio::select! {
@@ -142,9 +146,9 @@ impl Coordinator {
                 .fold(wake_at, Instant::min);
             self.commit(&mut state, must_confirm).await?;
             if is_tick && self.is_work_queue() {
-                trimmer
-                    .update(&self.source, self.groups.values().map(Dispatcher::progress).collect())
-                    .await;
+                let groups = self.groups.values().map(Dispatcher::progress).collect();
+                let dropped = self.queue.trim(&self.source, groups).await;
+                self.groups.values_mut().for_each(|it| it.pass(&dropped));
             }
         }
         Ok(())
@@ -152,8 +156,32 @@ impl Coordinator {
 
     fn tick(&mut self, now_ms: u64) {
         self.groups.values_mut().for_each(|it| it.tick(now_ms, &mut self.replies));
-        let expired = self.groups.extract_if(.., |_, it| it.has_expired());
-        self.removed.extend(expired.map(|(group, _)| Change { group, ..Change::default() }));
+        let expired = self.groups.iter().filter(|(_, it)| it.has_expired());
+        let expired: Vec<String> = expired.map(|(name, _)| name.clone()).collect();
+        expired.into_iter().for_each(|name| self.remove(name));
+    }
+
+    fn remove(&mut self, name: String) {
+        if let Some(removed) = self.groups.remove(&name).filter(|_| self.is_work_queue()) {
+            self.queue.remember(removed.finished());
+        }
+        self.removed.push(Change { group: name, ..Change::default() });
+    }
+
+    fn configure(&mut self, name: &str, options: GroupOptions) -> LogsResult<()> {
+        let is_work_queue = self.is_work_queue();
+        let Some(found) = self.groups.get_mut(name) else { return Ok(()) };
+        let has_new_filter =
+            options.subject.as_ref().is_some_and(|it| *it != found.group.header.subject);
+        let finished = (is_work_queue && has_new_filter).then(|| found.finished());
+        found.configure(options)?;
+        // Earlier events of the new subjects would otherwise hold up the queue for ever.
+        if let Some(finished) = finished {
+            self.queue.remember(finished);
+            found.group.reset(self.queue.first());
+            found.close_reader();
+        }
+        Ok(())
     }
 
     /// Whether some group must be removed once it is idle.
@@ -169,7 +197,7 @@ impl Coordinator {
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<LogsResult<()>> {
         let mut has_read = false;
         for dispatcher in self.groups.values_mut() {
-            has_read |= dispatcher.read(&self.source, cx)?;
+            has_read |= dispatcher.read(&self.source, &self.queue, cx)?;
         }
         if has_read { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
@@ -177,7 +205,9 @@ impl Coordinator {
     /// Stores the changes of a round, and then sends its replies.
     async fn commit(&mut self, state: &mut StateLog, must_confirm: bool) -> LogsResult<()> {
         let is_snapshot = state.needs_snapshot();
-        let mut changes = std::mem::take(&mut self.removed);
+        // The work of a group is stored before its removal.
+        let mut changes = self.queue.take_changes(is_snapshot);
+        changes.append(&mut self.removed);
         changes.extend(
             self.groups.iter_mut().filter_map(|(name, it)| it.group.take_change(name, is_snapshot)),
         );
@@ -218,7 +248,7 @@ impl Coordinator {
                 result =
                     Err(LogsError::NoGroup { log: self.source.name().to_owned(), group: name });
             }
-            (Action::Join { options, .. }, Some(found)) => result = found.configure(options),
+            (Action::Join { options, .. }, Some(_)) => result = self.configure(&name, options),
             (Action::Fetch(fetch), Some(found)) => {
                 return found.fetch(fetch, responder, now_ms, &mut self.replies);
             }
@@ -239,10 +269,7 @@ impl Coordinator {
                 found.group.reset(next);
                 found.close_reader();
             }
-            (Action::Remove, Some(_)) => {
-                self.groups.remove(&name);
-                self.removed.push(Change { group: name, ..Change::default() });
-            }
+            (Action::Remove, Some(_)) => self.remove(name),
             (Action::ClearDead { sequence, should_retry }, Some(found)) => {
                 reply.cleared = found.group.clear_dead(sequence, should_retry);
             }
@@ -266,10 +293,10 @@ impl Coordinator {
         }
         // Their sizes are unknown, so only a few of them may share a batch.
         backlog.into_iter().for_each(|seq| group.add(seq, None, MAX_FETCH_BYTES / 32));
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+        let is_allowed = |c: char| c.is_ascii_graphic();
         if !(1..=MAX_GROUP_NAME_BYTES).contains(&name.len()) || !name.chars().all(is_allowed) {
             return Err(LogsError::Name(format!(
-                "invalid name of a group: use 1 to {MAX_GROUP_NAME_BYTES} letters, digits and - _ . /"
+                "invalid name of a group: use 1 to {MAX_GROUP_NAME_BYTES} characters of ASCII, without spaces"
             )));
         }
         if self.groups.len() >= MAX_GROUPS {

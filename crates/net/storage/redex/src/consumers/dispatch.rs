@@ -3,6 +3,7 @@
 //! Leases and waits count ticks and not time. So a coordinator that has stalled takes no consumer for dead.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use super::group::Group;
 use super::protocol::{Batch, Borrow, Fetch, GroupOptions, GroupStatus, Outcome, Reply, Stored};
-use super::work_queue::Progress;
+use super::work_queue::{Finished, Progress, WorkQueue};
 use crate::limits::{
     CONSUMER_LEASE, GROUP_CACHE_BYTES, MAX_ACK_TIMEOUTS, MAX_FETCH_EVENTS, MAX_GROUP_MEMBERS,
     MAX_GROUP_NOTES_BYTES, MAX_UNACKNOWLEDGED,
@@ -85,6 +86,22 @@ impl Dispatcher {
             filter: self.filter.clone(),
             start: self.group.header.start,
             acknowledged: self.group.acknowledged(),
+        }
+    }
+
+    pub(super) fn finished(&self) -> Finished {
+        Finished {
+            filter: self.filter.clone(),
+            read: self.group.header.start..self.group.header.next,
+            except: self.group.unacknowledged(),
+        }
+    }
+
+    /// Moves past events that a work queue has dropped. They were not for this group, so they are no loss.
+    pub(super) fn pass(&mut self, dropped: &Range<u64>) {
+        if dropped.contains(&self.group.header.next) {
+            self.group.header.next = dropped.end;
+            self.tail = None;
         }
     }
 
@@ -218,7 +235,12 @@ impl Dispatcher {
     }
 
     /// Reads as many events as the waiting consumers want. Returns whether it has read any.
-    pub(super) fn read(&mut self, log: &Log, cx: &mut Context<'_>) -> LogsResult<bool> {
+    pub(super) fn read(
+        &mut self,
+        log: &Log,
+        queue: &WorkQueue,
+        cx: &mut Context<'_>,
+    ) -> LogsResult<bool> {
         let borrowed = self.borrowers.iter().map(|(borrow, ..)| borrow.count);
         let wanted: usize = self.waiting.iter().map(|(fetch, _)| fetch.count).chain(borrowed).sum();
         let mut count = 0;
@@ -231,16 +253,19 @@ impl Dispatcher {
             let tail =
                 self.tail.get_or_insert_with(|| log.tail_through_outages(self.group.header.next));
             let Poll::Ready(event) = tail.poll_next_unpin(cx) else { break };
-            self.add(event.ok_or(LogsError::Stopping)??);
+            self.add(event.ok_or(LogsError::Stopping)??, queue);
             count += 1;
         }
         Ok(count > 0)
     }
 
-    fn add(&mut self, Event { seq, follows, time, data, metadata }: Event) {
+    fn add(&mut self, event: Event, queue: &WorkQueue) {
+        let is_wanted =
+            self.filter.matches(event.metadata.as_deref()) && !queue.is_finished(&event);
+        let Event { seq, follows, time, data, metadata } = event;
         self.group.count_trimmed(follows.saturating_sub(self.group.header.next));
         self.group.header.next = seq + 1;
-        if !self.filter.matches(metadata.as_deref()) {
+        if !is_wanted {
             return;
         }
         let key = metadata.as_ref().filter(|it| !it.key.is_empty()).map(|it| {

@@ -144,6 +144,11 @@ impl Group {
         self.rows.keys().next().copied().unwrap_or(self.header.next)
     }
 
+    /// The events that it has read, and that are not acknowledged.
+    pub(super) fn unacknowledged(&self) -> BTreeSet<u64> {
+        self.rows.keys().copied().collect()
+    }
+
     /// The ready events that have had no attempt.
     pub(super) fn undelivered(&self) -> u64 {
         let is_new = |seq: &&u64| self.rows.get(seq).is_some_and(|row| row.attempts == 0);

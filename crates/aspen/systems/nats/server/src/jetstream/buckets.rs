@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aspen_api::kv::{
-    Compare, CompareTarget, Consistency, CountKeys, Item, Lifetime, ReadChanges, ReadKey, Relation,
-    ScanKeys, Transact, TransactionOperation, TransactionOutcome, WriteOperation,
+    Compare, CompareTarget, Consistency, CountKeys, Item, KeyValue, Lifetime, ReadChanges, ReadKey,
+    Relation, ScanKeys, Transact, TransactionOperation, TransactionOutcome, WriteOperation,
 };
 use aspen_api::{
     Action, ApiError, ErrorCode, Key, KeyRange, KeySet, KeyValueStore, Needs, Over, Prefix,
     Request, Revision,
 };
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
 use net_node::{InvalidMetadata, Metadata, SubjectFilter};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -24,7 +25,7 @@ use super::error::{INSUFFICIENT_RESOURCES, JsError, JsResult, ensure};
 use super::publish::{self, LAST_SUBJECT_SEQUENCE, TTL};
 use super::reads::Stored;
 use super::stream::Stream;
-use super::stream_config::BUCKET;
+use super::stream_config::{BUCKET, StreamConfig};
 use super::{Ticket, catalog, millis, timestamp};
 use crate::access::{Access, ORIGIN};
 use crate::limits::{CALL_TIMEOUT, MAX_WATCHED_KEYS};
@@ -37,6 +38,8 @@ use crate::session::Session;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Keys whose sizes stand for all in the size of a bucket.
 const SAMPLED_KEYS: u32 = 100;
+/// Keys that get a new time to live at once.
+const CONCURRENT_WRITES: usize = 64;
 
 /// Carries out a request with the rights of a client. It waits through an election.
 pub(super) async fn ask<R: Request>(session: &Session, request: &R) -> Result<R::Reply, ApiError> {
@@ -126,6 +129,44 @@ impl Bucket {
     /// Deletes all keys, and returns their number. The caller has checked the right.
     pub(super) async fn clear(&self, session: &Session) -> JsResult<u64> {
         Ok(session.server.site.store.delete_all(self.all()).await?)
+    }
+
+    /// Writes the keys again whose time to live a change of the bucket concerns. Their new time begins now.
+    pub(super) async fn change_ttl(
+        &self,
+        session: &Session,
+        old: &StreamConfig,
+        new: &StreamConfig,
+    ) -> JsResult<()> {
+        let ttl_ms = millis(new.max_age);
+        let end_ms = session.server.site.member.wall().0.saturating_add(ttl_ms);
+        let is_longer = old.max_age > 0 && (ttl_ms == 0 || new.max_age > old.max_age);
+        let is_concerned = |item: &Item| match item.expires_at_ms {
+            _ if item.lease_id.is_some() => false,
+            // With markers, a key may have a time of its own.
+            Some(_) if is_longer => old.subject_delete_marker_ttl == 0,
+            Some(expiry) => expiry.0 > end_ms,
+            None => !is_longer,
+        };
+        let mut next = Some(ScanKeys::newest(self.all()));
+        while let Some(scan) = next {
+            let page = ask(session, &scan).await?;
+            next = scan.next(&page);
+            let entries = page.entries.into_iter().filter(|it| is_concerned(&it.item));
+            let write = async |KeyValue { key, item }| {
+                let set = WriteOperation::Set {
+                    key: key.clone(),
+                    value: item.value,
+                    lifetime: lifetime(ttl_ms),
+                };
+                let mut transaction = Transact::always([set]);
+                transaction.compares.push(has_revision(key, item.mod_revision));
+                ask(session, &transaction).await.map(drop)
+            };
+            let writes = futures_util::stream::iter(entries).map(Ok);
+            writes.try_for_each_concurrent(CONCURRENT_WRITES, write).await?;
+        }
+        Ok(())
     }
 
     /// The state of its stream. Its size is an estimate from the first keys.
@@ -284,16 +325,12 @@ async fn apply(
     let operation = if is_deletion {
         WriteOperation::Delete { key: key.clone() }
     } else {
-        let lifetime = match time_to_live(metadata.header(TTL), millis(stream.config.max_age))? {
-            0 => Lifetime::Forever {},
-            ttl_ms => Lifetime::Ttl { ttl_ms },
-        };
+        let lifetime = lifetime(time_to_live(metadata.header(TTL), millis(stream.config.max_age))?);
         WriteOperation::Set { key: key.clone(), value: write.value, lifetime }
     };
     let mut transaction = Transact::always([operation]);
     if let Some(expected) = publish::number(&metadata, LAST_SUBJECT_SEQUENCE)? {
-        let target = CompareTarget::ModRevision { revision: Revision(expected) };
-        transaction.compares.push(Compare { key: key.clone(), relation: Relation::Equal, target });
+        transaction.compares.push(has_revision(key.clone(), Revision(expected)));
         transaction.otherwise.push(TransactionOperation::Read { key });
     }
     let result = ask(session, &transaction).await?;
@@ -305,6 +342,14 @@ async fn apply(
         _ => None,
     });
     Err(JsError::wrong_last_sequence(actual.map_or(0, |item| item.mod_revision.0)))
+}
+
+fn has_revision(key: Key, revision: Revision) -> Compare {
+    Compare { key, relation: Relation::Equal, target: CompareTarget::ModRevision { revision } }
+}
+
+fn lifetime(ttl_ms: u64) -> Lifetime {
+    if ttl_ms == 0 { Lifetime::Forever {} } else { Lifetime::Ttl { ttl_ms } }
 }
 
 /// The milliseconds for which a key lives, or 0 for ever. The header has seconds, or a time such as `1h30m`.

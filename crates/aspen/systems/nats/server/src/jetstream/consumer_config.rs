@@ -3,17 +3,21 @@
 //! A group keeps the JSON in its notes. Its own settings win over the notes, since our SDKs change them too.
 
 use net_node::SubjectFilter;
-use net_redex::consumers::GroupOptions;
+use net_redex::consumers::{GroupOptions, GroupStatus};
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::api::check_options;
-use super::error::{CONSUMER_CREATE_FAILED, JsError, JsResult, ensure};
+use super::error::{
+    CONSUMER_CREATE_FAILED, JsError, JsResult, QUEUE_FILTERS_OVERLAP, QUEUE_HAS_CONSUMER,
+    QUEUE_NEEDS_ACKS, QUEUE_NEEDS_ALL, ensure,
+};
 use super::stream_config::limit;
 use super::{millis, reads};
-use crate::limits::MAX_WAITING_PULLS;
-use crate::protocol::is_subject;
+use crate::limits::{MAX_RESUMPTION_BYTES, MAX_WAITING_PULLS};
+use crate::protocol::{is_subject, overlap};
+use crate::resumption::Resumption;
 
 const DEFAULT_ACK_WAIT_NS: i64 = 30_000_000_000;
 const DEFAULT_MAX_ACK_PENDING: i64 = 1_000;
@@ -100,7 +104,10 @@ impl ConsumerConfig {
     /// Checks the settings of a request, and fills in the defaults. `name` is that in the request's subject.
     pub(super) fn complete(&mut self, name: &str) -> JsResult<()> {
         // Each subscriber of a push consumer takes its share, so the name of their group changes nothing.
-        check_options(&mut self.other, &["description", "metadata", "deliver_group"])?;
+        check_options(
+            &mut self.other,
+            &["description", "metadata", "deliver_group", "sample_freq"],
+        )?;
         if !matches!(&*self.replay_policy, "" | "instant") {
             return Err(JsError::unsupported("the replay_policy original"));
         }
@@ -177,6 +184,19 @@ impl ConsumerConfig {
         self.durable_name.is_empty() && self.ack_policy == AckPolicy::None && is_volatile
     }
 
+    /// The request that creates this ordered consumer again. `next` is its first message if it takes only new
+    /// ones. `None` unless its client checks the count of deliveries, which these settings show.
+    pub(super) fn resumption(&self, stream: &str, next: u64) -> Option<Resumption> {
+        let mut config = self.clone();
+        if config.deliver_policy == DeliverPolicy::New {
+            (config.deliver_policy, config.opt_start_seq) = (DeliverPolicy::ByStartSequence, next);
+        }
+        let is_checked = self.flow_control
+            && (self.mem_storage || self.num_replicas == 1 || self.max_deliver == 1);
+        let text = format!("{stream} {}", json!({"config": config}));
+        (is_checked && text.len() <= MAX_RESUMPTION_BYTES).then(|| text.into())
+    }
+
     pub(super) fn group_options(&self) -> JsResult<GroupOptions> {
         let timeouts = if self.backoff.is_empty() { &[self.ack_wait][..] } else { &self.backoff };
         Ok(GroupOptions {
@@ -216,6 +236,29 @@ impl ConsumerConfig {
         }
         config.max_deliver = options.max_attempts.filter(|it| *it > 0).map_or(-1, i64::from);
         config
+    }
+
+    /// Fails if a work queue would give a message to two consumers, or keep it for ever.
+    pub(super) fn check_work_queue(&self, groups: &[GroupStatus]) -> JsResult<()> {
+        let filters = |text: Option<&str>| {
+            let text = text.filter(|text| !text.is_empty()).unwrap_or(">");
+            text.split(' ').map(str::to_owned).collect::<Vec<_>>()
+        };
+        let own = filters(Some(self.filter()?.as_str()));
+        let others = groups.iter().filter(|group| group.group != self.name);
+        let mut others = others.flat_map(|group| filters(group.options.subject.as_deref()));
+        let (code, text) = if self.ack_policy != AckPolicy::Explicit {
+            (QUEUE_NEEDS_ACKS, "workqueue stream requires explicit ack")
+        } else if self.deliver_policy != DeliverPolicy::All {
+            (QUEUE_NEEDS_ALL, "consumer must be deliver all on workqueue stream")
+        } else if !others.any(|other| own.iter().any(|own| overlap(own, &other))) {
+            return Ok(());
+        } else if own == [">"] {
+            (QUEUE_HAS_CONSUMER, "multiple non-filtered consumers not allowed on workqueue stream")
+        } else {
+            (QUEUE_FILTERS_OVERLAP, "filtered consumer not unique on workqueue stream")
+        };
+        Err(JsError::new(code, text))
     }
 
     /// Fails if an update changes what is fixed once a consumer has begun.

@@ -76,6 +76,9 @@ pub(super) async fn create(
         }
     }
     let extent = log.extent(server).await?;
+    if extent.log.is_work_queue {
+        config.check_work_queue(&groups)?;
+    }
     let (backlog, start) =
         if old.is_some() { Default::default() } else { start(&log, &extent, &config).await? };
     log.log.set_group(&config.name, config.group_options()?, start, backlog).await?;
@@ -126,9 +129,9 @@ async fn create_ordered(
     config: ConsumerConfig,
 ) -> JsResult<Value> {
     let server = &session.server;
-    let (source, progress) = if let Some(bucket) = stream.bucket() {
+    let (next, source, progress) = if let Some(bucket) = stream.bucket() {
         let (reader, pending) = KeyReader::new(session, &stream, bucket, &config).await?;
-        (Source::Keys(reader), Progress { pending, ..Progress::default() })
+        (reader.next_revision(), Source::Keys(reader), Progress { pending, ..Progress::default() })
     } else {
         stream.check(&session.access(), Role::Read)?;
         let log = stream.open(server).await?;
@@ -137,15 +140,19 @@ async fn create_ordered(
         let stream_seq = backlog.first().copied().unwrap_or(start);
         let mut reader = LogReader::new(log, config.filter()?, backlog, start);
         let pending = reader.pending(extent.end).await?;
-        (Source::Log(reader), Progress { pending, stream_seq, consumer_seq: 0 })
+        (start + 1, Source::Log(reader), Progress { pending, stream_seq, consumer_seq: 0 })
     };
     let ordered = Arc::new(Ordered {
+        resumption: config.resumption(&stream.config.name, next),
         config,
         created_ms: server.site.member.wall().0,
         progress: progress.into(),
     });
     let info = describe_ordered(server, &stream, &ordered, progress);
-    delivery::start_ordered(session, stream, ordered, source)?;
+    delivery::start_ordered(session, stream, ordered.clone(), source)?;
+    if let Some(resumption) = &ordered.resumption {
+        session.set_resumption(&ordered.config.deliver_subject, resumption);
+    }
     Ok(info)
 }
 

@@ -19,6 +19,7 @@ use super::sources::{Progress, Source};
 use super::stream::Stream;
 use crate::limits::{MAX_CLIENT_CONSUMERS, MAX_WAITING_PULLS};
 use crate::message::{Headers, Message};
+use crate::resumption::Resumption;
 use crate::server::Server;
 use crate::session::Session;
 
@@ -26,6 +27,7 @@ use crate::session::Session;
 pub(super) struct Ordered {
     pub(super) config: ConsumerConfig,
     pub(super) created_ms: u64,
+    pub(super) resumption: Option<Resumption>,
     /// As of the last message that was sent.
     pub(super) progress: Mutex<Progress>,
 }
@@ -122,6 +124,13 @@ pub(super) fn start_ordered(
 pub(super) fn ordered(session: &Session, stream: &Stream, name: &str) -> Option<Arc<Ordered>> {
     let readers = lock(&session.jetstream.readers);
     readers.as_ref()?.get(&(stream.log_name.clone(), name.to_owned()))?.ordered.clone()
+}
+
+/// How to resume the connection's ordered consumer that delivers to a subject.
+pub(super) fn resumption(session: &Session, subject: &str) -> Option<Resumption> {
+    let readers = lock(&session.jetstream.readers);
+    let mut all = readers.as_ref()?.values().filter_map(|handle| handle.ordered.as_ref());
+    all.find(|it| it.config.deliver_subject == subject)?.resumption.clone()
 }
 
 /// Ends the task of a consumer that was deleted.

@@ -29,6 +29,10 @@ pub(super) const WRONG_STREAM: Code = (400, 10060);
 pub(super) const SUBJECTS_OVERLAP: Code = (400, 10065);
 pub(super) const WRONG_LAST_ID: Code = (400, 10070);
 pub(super) const WRONG_LAST_SEQUENCE: Code = (400, 10071);
+pub(super) const QUEUE_NEEDS_ACKS: Code = (400, 10098);
+pub(super) const QUEUE_HAS_CONSUMER: Code = (400, 10099);
+pub(super) const QUEUE_FILTERS_OVERLAP: Code = (400, 10100);
+pub(super) const QUEUE_NEEDS_ALL: Code = (400, 10101);
 pub(super) const CONSUMER_EXISTS: Code = (400, 10148);
 pub(super) const CONSUMER_MISSING: Code = (400, 10149);
 

@@ -91,7 +91,7 @@ impl Stream {
         };
         match self.bucket() {
             Some(bucket) => bucket.check(access, action),
-            None => Ok(access.check(&Needs::role(role, Scope::Logs, &self.log_name))?),
+            None => self.check_name(access, role, Scope::Logs),
         }
     }
 
@@ -106,7 +106,15 @@ impl Stream {
     /// Fails unless a client may take and acknowledge events in a consumer group.
     pub(super) fn check_consume(&self, access: &Access) -> JsResult<()> {
         self.check(access, Role::Read)?;
-        Ok(access.check(&Needs::role(Role::Admin, Scope::Consume, &self.log_name))?)
+        self.check_name(access, Role::Admin, Scope::Consume)
+    }
+
+    /// A right is a prefix, and the name of a stream cannot have a slash that would end it. So `orders$`, which
+    /// begins the name of no log, stands for the stream `ORDERS` alone.
+    fn check_name(&self, access: &Access, role: Role, scope: Scope) -> JsResult<()> {
+        let check = |name: &str| access.check(&Needs::role(role, scope, name));
+        Ok(check(&self.log_name)
+            .or_else(|denied| check(&format!("{}$", self.log_name)).map_err(|_| denied))?)
     }
 
     pub(super) async fn open(&self, server: &Server) -> JsResult<Arc<Opened>> {

@@ -13,7 +13,7 @@ use super::api::{check_options, parse};
 use super::error::{JsError, JsResult, ensure};
 use super::millis;
 use crate::limits::MAX_STREAM_CONFIG_BYTES;
-use crate::message::INBOX;
+use crate::message::is_inbox;
 use crate::protocol::overlap;
 
 /// Options that describe a stream, or allow something that is refused when a client tries it.
@@ -161,7 +161,7 @@ impl StreamConfig {
             subject.parse::<SubjectFilter>().map_err(JsError::invalid)?;
             ensure(!subject.is_empty() && !subject.contains(' '), "invalid subject")?;
             let is_reserved =
-                ["$JS.", "$KV.", INBOX].iter().any(|start| subject.starts_with(start));
+                subject.starts_with("$JS.") || subject.starts_with("$KV.") || is_inbox(subject);
             ensure(!is_reserved, "a stream cannot have subjects below $JS, $KV or _INBOX")?;
             let is_repeated = self.subjects[..at].iter().any(|other| overlap(subject, other));
             ensure(!is_repeated, "the subjects of the stream overlap each other")?;

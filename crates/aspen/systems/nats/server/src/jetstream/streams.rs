@@ -81,7 +81,12 @@ fn missing(wanted: Retention, log: &LogSummary) -> Retention {
 
 pub(super) async fn create(session: &Arc<Session>, name: &str, body: &[u8]) -> JsResult<Value> {
     let server = &session.server;
-    let draft = draft(session, name, body, Role::Write)?;
+    let draft = match draft(session, name, body, Role::Write) {
+        Err(error) if error.code == FORBIDDEN => {
+            return existing(session, name, body).await.ok_or(error);
+        }
+        draft => draft?,
+    };
     let logs = server.site.logs.wait().await.for_team(session.access().team());
     let has_log = draft.bucket().is_none();
     let old_log = if has_log { summary_if_any(&logs, &draft.log_name).await? } else { None };
@@ -116,6 +121,16 @@ pub(super) async fn create(session: &Arc<Session>, name: &str, body: &[u8]) -> J
     }
     links::await_streams(server, revision).await;
     reads::describe(session, &*catalog::find(server, name).await?, None).await
+}
+
+/// Describes a stream if it has these settings already. Programs that only read often "create" it at each start.
+async fn existing(session: &Session, name: &str, body: &[u8]) -> Option<Value> {
+    let stream = catalog::find(&session.server, name).await.ok()?;
+    stream.check_visible(&session.access()).ok()?;
+    if stream.config != StreamConfig::read(name, body).ok()? {
+        return None;
+    }
+    reads::describe(session, &stream, None).await.ok()
 }
 
 async fn create_log(logs: &Logs, stream: &Stream, retention: Retention) -> JsResult<()> {
@@ -174,6 +189,10 @@ pub(super) async fn update(session: &Arc<Session>, name: &str, body: &[u8]) -> J
         "stream configuration update can not change retention policy",
     )?;
     audit(session, format!("change the stream {name}")).await?;
+    // Before the row, so that a request that fails halfway can be repeated.
+    if let Some(bucket) = old.bucket().filter(|_| current.max_age != draft.config.max_age) {
+        bucket.change_ttl(session, &current, &draft.config).await?;
+    }
     let (_, revision) = save(session, &draft, |old| {
         old.map(|old| Some(old.created_ms)).ok_or_else(JsError::no_stream)
     })

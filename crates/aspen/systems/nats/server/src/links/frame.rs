@@ -10,6 +10,7 @@
 //! 5             the same for a message that was rerouted once
 //! 6 sync        number
 //! 7 synced      number
+//! 8 resumable   id · resumption
 //! ```
 
 use crate::message::Message;
@@ -39,6 +40,11 @@ pub(crate) enum Frame<'a> {
     /// Asks for `Synced` with the same number, once all earlier frames have been handled.
     Sync(u64),
     Synced(u64),
+    /// The subscription reads an ordered consumer.
+    Resumable {
+        id: u64,
+        resumption: &'a str,
+    },
 }
 
 /// A frame that has arrived.
@@ -69,6 +75,7 @@ impl Frame<'_> {
             Self::Unsubscribe { id } => (3, &[id], &[]),
             Self::Sync(number) => (6, &[number], &[]),
             Self::Synced(number) => (7, &[number], &[]),
+            Self::Resumable { id, resumption } => (8, &[id], &[resumption]),
         };
         framed(kind, out, |out| {
             out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
@@ -149,6 +156,7 @@ pub(super) fn decode(frame: &[u8]) -> Option<Received<'_>> {
         }
         6 => Frame::Sync(it.number()?),
         7 => Frame::Synced(it.number()?),
+        8 => Frame::Resumable { id: it.number()?, resumption: it.text()? },
         _ => return None,
     }))
 }

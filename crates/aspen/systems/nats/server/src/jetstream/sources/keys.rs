@@ -86,6 +86,11 @@ impl KeyReader {
         Ok((reader, pending))
     }
 
+    /// The revision from which it follows changes.
+    pub(in crate::jetstream) fn next_revision(&self) -> u64 {
+        self.changes.from.0
+    }
+
     /// Lists the keys that were written since the next revision to report.
     async fn list(&mut self) -> JsResult<()> {
         let (mut keys, revision) = self.bucket.list(&self.session, &self.filter).await?;

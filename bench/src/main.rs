@@ -28,6 +28,7 @@ mod kv;
 mod limits;
 mod logs;
 mod measure;
+mod nats;
 mod objects;
 mod paths;
 mod peers;

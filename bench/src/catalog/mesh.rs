@@ -1,7 +1,7 @@
 //! Measurements of the mesh, and of its packages for other languages.
 
 use super::{Goal, Measurement, Run};
-use crate::{bus, calls, caps, control, logs, publish, relay, router, rpc, sdk, stream, wan};
+use crate::{bus, calls, caps, control, logs, nats, publish, relay, router, rpc, sdk, stream, wan};
 
 pub(super) const CALLS: &[Measurement] = &[
     Measurement {
@@ -83,6 +83,27 @@ pub(super) const EVENTS: &[Measurement] = &[
         goal: Goal::RatioAtLeast(1.5),
         needs: &["nats", "zenoh"],
         run: Run::Code(router::run),
+    },
+    Measurement {
+        name: "nats-events",
+        about: "events of 128 bytes between NATS clients of two servers, with TLS",
+        goal: Goal::RatioAtLeast(1.0),
+        needs: &["node", "nats"],
+        run: Run::Code(nats::events),
+    },
+    Measurement {
+        name: "nats-requests",
+        about: "requests of 128 bytes between NATS clients of two servers, 64 at a time",
+        goal: Goal::RatioAtLeast(1.0),
+        needs: &["node", "nats"],
+        run: Run::Code(nats::requests),
+    },
+    Measurement {
+        name: "nats-publish",
+        about: "acknowledged publishes into a stream with three replicas, 256 at a time",
+        goal: Goal::RatioAtLeast(2.0),
+        needs: &["node", "nats"],
+        run: Run::Code(nats::publishes),
     },
     Measurement {
         name: "bus-ingest",

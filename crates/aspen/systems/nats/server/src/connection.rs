@@ -91,7 +91,11 @@ async fn admit(
         // The node may not know the token's signer yet, so the client is to try again.
         Err(error) if error.code.is_retryable() => Err(SILENT),
         Err(error) => {
-            tracing::info!(peer = %peer.client.peer(), %error, "refused a NATS client");
+            // Some clients try again without a pause.
+            let second = server.site.member.wall().0 / 1_000;
+            if server.refused_at.swap(second, Relaxed) != second {
+                tracing::info!(peer = %peer.client.peer(), %error, "refused a NATS client");
+            }
             Err(DENIED)
         }
     }

@@ -66,6 +66,8 @@ pub(crate) struct Server {
     /// The memory of the outboxes of all clients.
     pub(crate) pending_bytes: Arc<AtomicUsize>,
     pub(crate) counters: Counters,
+    /// The second in which a refused token was last logged.
+    pub(crate) refused_at: AtomicU64,
 }
 
 impl Server {
@@ -85,6 +87,7 @@ impl Server {
             request_memory: Arc::new(Semaphore::new(MAX_REQUEST_BYTES)),
             pending_bytes: Arc::default(),
             counters: Counters::default(),
+            refused_at: AtomicU64::new(0),
         }
     }
 

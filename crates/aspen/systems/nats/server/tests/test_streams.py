@@ -1,10 +1,11 @@
 """Streams: publishes, limits, reads of one message, and administration."""
 
 import asyncio
+import unittest
 
 from case import Case, fetch, retry, take, texts, until
 from nats.js.errors import NoStreamResponseError, NotFoundError
-from servers import WAIT
+from servers import IS_ASPEN, WAIT
 
 
 class Streams(Case):
@@ -245,6 +246,7 @@ class Streams(Case):
             await message.ack_sync(WAIT)
         await until(self.state, (0, 5, 4))
 
+    @unittest.skipUnless(IS_ASPEN, "nats-server leaves them behind")
     async def test_a_wider_filter_gets_the_earlier_messages_of_a_work_queue(self):
         await self.add_stream(retention="workqueue")
         await self.fill("ba")

@@ -55,6 +55,15 @@ fn word(text: &str, prefix: &str) -> Option<String> {
     text.split_whitespace().find(|word| word.starts_with(prefix)).map(str::to_owned)
 }
 
+fn await_word(file: &Path, prefix: &str) -> String {
+    loop {
+        if let Some(found) = word(&std::fs::read_to_string(file).unwrap(), prefix) {
+            return found;
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
 /// Three nodes as `aspen init` and `aspen join` set them up, with a token for their clients.
 fn start_ours(folder: &Path, authority: &Path, port: &str) -> (Vec<Child>, String) {
     let aspen = |words: &[&str]| {
@@ -77,12 +86,7 @@ fn start_ours(folder: &Path, authority: &Path, port: &str) -> (Vec<Child>, Strin
         ]);
         command.args(["--bind-port", &free_port()]).stdout(std::fs::File::create(&output).unwrap());
         let child = command.spawn().unwrap();
-        loop {
-            if let Some(found) = word(&std::fs::read_to_string(&output).unwrap(), awaited) {
-                return (child, found);
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        (child, await_word(&output, awaited))
     };
     let (first, login) =
         start(0, &["init", "--nats-port", port, "--http-port", &free_port()], "aspen-login-");

@@ -239,7 +239,7 @@ pub(crate) async fn keep(server: Arc<Server>) {
                 }
                 program.node().shutdown().await;
                 if let Some(error) = program.refusal() {
-                    tracing::warn!(%error, "programs and NATS clients exchange no events for now");
+                    tracing::warn!(%error, "programs and NATS clients cannot exchange events");
                 }
                 channels.node.send_replace(None);
                 lock(&channels.published).clear();

@@ -178,7 +178,7 @@ impl Requests {
         }
     }
 
-    /// Continues the ordered consumer that has delivered to a subject, now that the client has subscribed to it.
+    /// Continues the ordered consumer that has delivered to the subject of a new subscription.
     pub(crate) async fn resume(&mut self, session: &Arc<Session>, subject: &str) {
         if let Some(own) = delivery::resumption(session, subject) {
             return session.set_resumption(subject, &own);

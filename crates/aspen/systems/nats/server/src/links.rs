@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 use crate::limits::{MAX_LINK_BYTES, SYNC_TIMEOUT};
 use crate::message::Message;
 use crate::outbox::Outbox;
-use crate::router::{Place, Subscription};
+use crate::router::{Location, Subscription};
 use crate::server::{Addresses, Server};
 
 const SERVICE: &str = "aspen.nats";
@@ -277,13 +277,13 @@ impl Reader<'_> {
                 self.server.links_changed.send_replace(());
             }
             Some(Received::Control(Frame::Subscribe { id, owner, filter, queue })) => {
-                let place = Place::Remote(self.link.clone(), id);
+                let location = Location::Remote(self.link.clone(), id);
                 let new = Subscription {
                     id: router.next_id(),
                     filter: filter.into(),
                     queue: queue.into(),
                     owner,
-                    place,
+                    location,
                     resumption: OnceLock::new(),
                 };
                 router.subscribe(self.subscriptions.entry(id).insert_entry(Arc::new(new)).get());

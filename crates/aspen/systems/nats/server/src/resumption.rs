@@ -5,8 +5,8 @@
 //! subscription has ended. The server at which the client subscribes again repeats the request.
 //!
 //! The new consumer begins at the original start, and counts its deliveries from 1. That is right for a client
-//! that has had no message. Any other client sees a wrong count, drops the message, and creates a consumer at its
-//! own position. So no server needs to know that position.
+//! that has had no message. Any other client sees a wrong count, drops the message, and creates a consumer
+//! at its own position. So no server needs to know that position.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

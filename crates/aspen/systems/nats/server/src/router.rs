@@ -31,11 +31,11 @@ pub(crate) struct Subscription {
     pub(crate) queue: Box<str>,
     /// Stands for the holder of its client's token.
     pub(crate) owner: u64,
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     pub(crate) resumption: OnceLock<Resumption>,
 }
 
-pub(crate) enum Place {
+pub(crate) enum Location {
     Local(Local),
     /// At another server, under this id.
     Remote(Arc<Link>, u64),
@@ -55,9 +55,9 @@ pub(crate) struct Local {
 
 impl Subscription {
     pub(crate) fn local(&self) -> Option<&Local> {
-        match &self.place {
-            Place::Local(local) => Some(local),
-            Place::Remote(..) => None,
+        match &self.location {
+            Location::Local(local) => Some(local),
+            Location::Remote(..) => None,
         }
     }
 
@@ -341,10 +341,10 @@ fn choose<'a>(
     remote: &mut Vec<(&'a Arc<Link>, Target<'a>)>,
 ) {
     routed.has_receivers = true;
-    match &subscription.place {
-        Place::Local(local) => routed.deliver(subscription.id, local, message),
-        Place::Remote(link, id) => {
-            remote.push((link, Target { id: *id, queue: &subscription.queue }))
+    match &subscription.location {
+        Location::Local(local) => routed.deliver(subscription.id, local, message),
+        Location::Remote(link, id) => {
+            remote.push((link, Target { id: *id, queue: &subscription.queue }));
         }
     }
 }

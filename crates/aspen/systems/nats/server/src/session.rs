@@ -16,7 +16,7 @@ use crate::message::{Headers, Message};
 use crate::outbox::Outbox;
 use crate::protocol::{Connect, is_filter};
 use crate::resumption::Resumption;
-use crate::router::{Local, Place, Subscription, inbox_of};
+use crate::router::{Local, Location, Subscription, inbox_of};
 use crate::server::Server;
 
 pub(crate) struct Session {
@@ -168,7 +168,7 @@ impl Session {
             filter: filter.into(),
             queue: queue.into(),
             owner,
-            place: Place::Local(local),
+            location: Location::Local(local),
             resumption: OnceLock::new(),
         };
         let new = Arc::new(new);

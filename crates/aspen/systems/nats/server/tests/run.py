@@ -14,11 +14,11 @@ HERE = Path(__file__).parent
 
 
 def python(names):
-    if not names:
-        # Only Aspen has the features of the files test_aspen_*.py.
-        names = sorted(path.stem for path in HERE.glob("test_*.py"))
-        names = [name for name in names if IS_ASPEN or not name.startswith("test_aspen_")]
-    tests = unittest.defaultTestLoader.loadTestsFromNames(names)
+    loader = unittest.defaultTestLoader
+    # Only Aspen has the features of the files test_aspen_*.py.
+    files = [it.name for it in sorted(HERE.glob("test_*.py")) if IS_ASPEN or not it.match("test_aspen_*")]
+    found = (loader.discover(str(HERE), file) for file in files)
+    tests = loader.loadTestsFromNames(names) if names else unittest.TestSuite(found)
     return unittest.TextTestRunner(verbosity=2).run(tests).wasSuccessful()
 
 

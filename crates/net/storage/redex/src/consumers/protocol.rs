@@ -79,7 +79,7 @@ pub enum Verdict {
 
     /// It has failed, and is delivered again after so many milliseconds unless it has had all its attempts.
     Retry(u64),
-    /// The work goes on, and the loan begins again.
+    /// The work continues, and the loan begins again.
     Extend,
     /// The event has not reached its consumer. This costs no attempt.
     Release,

@@ -42,8 +42,13 @@ impl Server {
         let services = Services::new(Arc::new(registry), Origin::Process);
         let config = ListenerConfig::new("127.0.0.1:0".parse().unwrap());
         let host = config.addr.ip();
-        let opening =
-            ListenerContext { config, tls: None, outer_host: host, services: services.clone() };
+        let opening = ListenerContext {
+            config,
+            tls: None,
+            outer_host: host,
+            http_port: 0,
+            services: services.clone(),
+        };
         let mut listeners = Listeners::new();
         let addr = part.listeners.remove(0).open(&mut listeners, opening).await.unwrap();
         let server = Self { addr, services, listeners };

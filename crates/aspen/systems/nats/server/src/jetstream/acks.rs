@@ -85,7 +85,7 @@ async fn settle(jobs: &[Job]) {
     match store(session, stream, consumer, jobs).await {
         Ok(()) => jobs.iter().for_each(|job| session.reply(&job.ticket.reply, b"")),
         Err(error) if error.code == FORBIDDEN => {
-            session.deny(&format!("Publish to \"$JS.ACK.{stream}.{consumer}\""))
+            session.deny(&format!("Publish to \"$JS.ACK.{stream}.{consumer}\""));
         }
         // Clients take any answer for a confirmation. The message comes again after its timeout.
         Err(error) => tracing::debug!(

@@ -123,7 +123,7 @@ pub(super) async fn create(session: &Arc<Session>, name: &str, body: &[u8]) -> J
     reads::describe(session, &*catalog::find(server, name).await?, None).await
 }
 
-/// Describes a stream if it has these settings already. Programs that only read often "create" it at each start.
+/// Describes a stream if it has these settings already. Even readers often "create" it at each start.
 async fn existing(session: &Session, name: &str, body: &[u8]) -> Option<Value> {
     let stream = catalog::find(&session.server, name).await.ok()?;
     stream.check_visible(&session.access()).ok()?;

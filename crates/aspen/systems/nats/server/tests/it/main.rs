@@ -1,6 +1,8 @@
 //! The features that the README of async-nats shows. The script `clients` starts the servers, and names
 //! them in `NATS_URLS`, `NATS_TOKEN` and `NATS_CA`. `NATS_WAIT` limits each case, in seconds.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::{PullConsumer, pull, push};

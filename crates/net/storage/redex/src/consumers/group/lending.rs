@@ -53,7 +53,7 @@ impl Group {
             Verdict::Retry(_) | Verdict::Extend | Verdict::Release | Verdict::Trimmed
                 if !is_current => {}
             Verdict::Retry(delay_ms) => {
-                self.fail_loan(seq, delay_ms, "its consumer asked for a retry", now_ms)
+                self.fail_loan(seq, delay_ms, "its consumer asked for a retry", now_ms);
             }
             Verdict::Release => self.end_attempt(seq, Outcome::Release, now_ms),
             Verdict::Trimmed => self.end_attempt(seq, Outcome::Trimmed, now_ms),

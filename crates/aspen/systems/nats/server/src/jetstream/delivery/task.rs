@@ -241,7 +241,7 @@ impl Task {
     fn end(&mut self, error: Option<&JsError>) {
         match error {
             Some(error) if error.code == FORBIDDEN => {
-                self.pulls.end_if(&format!("400 {}", error.description), |_| true)
+                self.pulls.end_if(&format!("400 {}", error.description), |_| true);
             }
             Some(_) => self.pulls.end_if("409 Consumer Deleted", |_| true),
             None => {}

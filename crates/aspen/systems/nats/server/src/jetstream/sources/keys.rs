@@ -63,7 +63,7 @@ impl KeyReader {
                 reader.follow(0, Consistency::Linearizable).await?;
             }
             DeliverPolicy::All | DeliverPolicy::LastPerSubject | DeliverPolicy::ByStartSequence => {
-                reader.list().await?
+                reader.list().await?;
             }
             DeliverPolicy::Last => {
                 reader.list().await?;

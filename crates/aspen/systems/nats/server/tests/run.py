@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Runs parts of the suite on the side NATS_SIDE. The script `clients` starts this file."""
 
 import logging

@@ -1,0 +1,33 @@
+name: Bug
+description: Something fails, or does not do what the documents say
+labels: [bug]
+body:
+  - type: markdown
+    attributes:
+      value: Remove tokens, logins, tickets, invitations and recovery keys from all that you paste.
+  - type: textarea
+    id: steps
+    attributes:
+      label: What did you do?
+      description: The commands or the code, as short as you can make them.
+    validations:
+      required: true
+  - type: textarea
+    id: result
+    attributes:
+      label: What happened, and what did you expect?
+    validations:
+      required: true
+  - type: input
+    id: version
+    attributes:
+      label: Version
+      description: The output of `aspen --version`, and the version of your SDK or client.
+    validations:
+      required: true
+  - type: textarea
+    id: cluster
+    attributes:
+      label: The cluster
+      description: The output of `aspen cluster status` and `aspen cluster health`, and the log of the nodes at that time.
+      render: text

@@ -29,5 +29,4 @@ body:
     id: cluster
     attributes:
       label: The cluster
-      description: The output of `aspen cluster status` and `aspen cluster health`, and the log of the nodes at that time.
-      render: text
+      description: Attach the archive from `aspen support-bundle`. It has addresses and names, so read it first.

@@ -17,6 +17,12 @@ record! {
         pub json: String [MAX_TEXT_ANSWER_BYTES],
     }
 
+    /// The answer to [`GetRecentLog`].
+    pub struct LogResult {
+        /// Whole lines, the oldest first.
+        pub text: String [MAX_TEXT_ANSWER_BYTES],
+    }
+
     /// The answer to [`GetHandover`].
     pub struct HandoverResult {
         /// Logs, blobs and daemons that are left.
@@ -79,6 +85,13 @@ request! {
     reply: HandoverResult;
     kind: |_| Kind::Local;
     needs: |_| Needs::Admin("change the cluster");
+
+    /// Asks a server for the end of its own log.
+    pub struct GetRecentLog {}
+    number: family::STATUS, 4;
+    reply: LogResult;
+    kind: |_| Kind::Local;
+    needs: |_| Needs::Admin("read the logs of nodes");
 }
 
 /// The state of a whole cluster at one moment. Names of fields are part of `/status.json`.

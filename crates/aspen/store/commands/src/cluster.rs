@@ -9,6 +9,7 @@ mod one_node;
 mod rotation;
 mod status;
 mod stolen;
+pub(crate) mod support_bundle;
 mod verdict;
 
 use std::collections::BTreeSet;

@@ -30,5 +30,11 @@ pub fn entries() -> Vec<Entry> {
             async |session, command| quota::run(session.client()?, command).await,
         )
         .section(Section::Operation),
+        Entry::arguments(
+            "support-bundle",
+            "Collect the health, settings, metrics and logs of all members in one archive",
+            cluster::support_bundle::run,
+        )
+        .section(Section::Operation),
     ]
 }

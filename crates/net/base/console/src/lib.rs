@@ -2,6 +2,7 @@
 //! ([`Table`]) and numbers with units.
 
 mod progress;
+mod recent;
 mod table;
 mod units;
 
@@ -16,6 +17,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 pub use progress::{Countdown, watch};
+pub use recent::recent_log;
 pub use table::Table;
 pub use units::{Number, age, size};
 
@@ -53,7 +55,7 @@ pub fn start_logs(variable: &str, filter: &str) {
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(fields.delimited(" "))
         .with_ansi(stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
-        .with_writer(stderr)
+        .with_writer(|| recent::LogWriter)
         // They would go to stderr as well, and a program does not end because its log has no reader.
         .log_internal_errors(false);
     tracing_subscriber::registry().with(lines).with(targets).init();

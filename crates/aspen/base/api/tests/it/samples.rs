@@ -24,7 +24,8 @@ use aspen_api::lease::{
     LeaseTimeToLiveResult,
 };
 use aspen_api::status::{
-    GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
+    GetHandover, GetRecentLog, GetStatus, GetVerdict, HandoverResult, ListLost, LogResult,
+    StatusResult,
 };
 use aspen_api::{
     EncodedReply, Key, KeyRange, LeaseId, Level, LogTime, MemberId, Number, Request, RequestFrame,
@@ -247,6 +248,7 @@ fn member_samples() -> Vec<Sample> {
         ),
         Sample::of(ListLost { after: Some("{}".into()) }, StatusResult { json: "{}".into() }),
         Sample::of(GetHandover {}, HandoverResult { left: 1, bytes: 2 }),
+        Sample::of(GetRecentLog {}, LogResult { text: "a".into() }),
         Sample::of(ListAgents {}, AgentList { agents: vec![agent()] }),
         Sample::of(
             RemoveAgent { node_id, accepts_loss: true },

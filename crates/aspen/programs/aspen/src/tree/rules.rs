@@ -6,7 +6,7 @@ use super::{ALIASES, for_command, walk, whole};
 use crate::systems::entries;
 
 /// Maximum number of commands in `aspen --help`.
-const MAX_LISTED: usize = 47;
+const MAX_LISTED: usize = 48;
 const VERBS: [&str; 4] = ["ls", "show", "create", "rm"];
 /// Verbs that destroy data for good.
 const DESTRUCTIVE: [&str; 8] =

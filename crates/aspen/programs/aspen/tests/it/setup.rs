@@ -9,6 +9,7 @@ mod programs;
 mod recovery;
 mod restore;
 mod settings;
+mod support_bundle;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -16,7 +16,8 @@ use std::sync::{Arc, OnceLock};
 
 use aspen_api::service::{Family, Routes, Service, Tier};
 use aspen_api::status::{
-    ClusterStatus, GetHandover, GetStatus, GetVerdict, HandoverResult, ListLost, StatusResult,
+    ClusterStatus, GetHandover, GetRecentLog, GetStatus, GetVerdict, HandoverResult, ListLost,
+    LogResult, StatusResult,
 };
 use aspen_api::{ApiError, ErrorCode, MemberId, family};
 use aspen_listener::{Access, Credentials, Refusal, Web, WebServices};
@@ -109,6 +110,9 @@ impl Service for StatusService {
             .on(&self, |s, _, request: GetVerdict| async move { s.judge(request).await })
             .on(&self, |s, _, request: ListLost| async move { s.list_lost(request).await })
             .on(&self, |s, _, _: GetHandover| async move { s.handover().await })
+            .on(&self, |_, _, _: GetRecentLog| async {
+                Ok(LogResult { text: net_console::recent_log() })
+            })
     }
 }
 

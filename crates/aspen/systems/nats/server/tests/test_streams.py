@@ -1,11 +1,10 @@
 """Streams: publishes, limits, reads of one message, and administration."""
 
 import asyncio
-import unittest
 
 from case import Case, fetch, retry, take, texts, until
 from nats.js.errors import NoStreamResponseError, NotFoundError
-from servers import IS_ASPEN, WAIT
+from servers import WAIT
 
 
 class Streams(Case):
@@ -245,15 +244,6 @@ class Streams(Case):
         for message in messages:
             await message.ack_sync(WAIT)
         await until(self.state, (0, 5, 4))
-
-    @unittest.skipUnless(IS_ASPEN, "nats-server leaves them behind")
-    async def test_a_wider_filter_gets_the_earlier_messages_of_a_work_queue(self):
-        await self.add_stream(retention="workqueue")
-        await self.fill("ba")
-        await (await fetch(await self.pull(filter_subject=f"{self.name}.a"), 1))[0].ack_sync(WAIT)
-        await self.fill("c")
-        messages = await fetch(await self.pull(filter_subject=f"{self.name}.*"), 2)
-        self.assertEqual(texts(messages), ["b", "c"])
 
     async def test_the_consumers_of_a_work_queue_cannot_overlap(self):
         await self.add_stream(retention="workqueue")

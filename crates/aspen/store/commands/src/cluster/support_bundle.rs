@@ -1,11 +1,11 @@
 //! The `aspen support-bundle` command: one archive with the health, settings, versions, metrics and logs of all
 //! members.
 //!
-//! It is needed most when the cluster is broken. So each part has a time limit of its own, and a part that fails
-//! is named in the archive and on the terminal.
+//! It is needed most when the cluster is broken. So each part has a time limit of its own, and a part that
+//! fails is named in the archive and on the terminal.
 //!
-//! Invariant: no request here returns a value, a token or a ticket. All text still passes [`redact`], since a log
-//! may quote its input.
+//! Invariant: no request here returns a value, a token or a ticket. All text still passes [`redact`], since
+//! a log may quote its input.
 
 use std::fs::OpenOptions;
 use std::io;

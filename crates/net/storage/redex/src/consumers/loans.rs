@@ -103,7 +103,7 @@ impl Log {
         }
     }
 
-    /// The events of a batch with their attempts, and the numbers and attempts of those that are trimmed.
+    /// The events of a batch with their attempts, and the number and attempt of each trimmed event.
     pub(super) async fn load(
         &self,
         batch: &Batch,

@@ -161,7 +161,7 @@ impl Pulls {
         pull.has_messages = true;
         pull.heartbeat = pull.heartbeat.map(|(interval, _)| (interval, now + interval));
         let done = self.waiting.pop_front_if(|pull| pull.count == 0 || pull.bytes == Some(0));
-        // A client that counts bytes must hear of those that are left.
+        // A client that counts bytes needs the number of bytes that are left.
         let done = done.filter(|pull| pull.bytes.is_some_and(|left| left > 0));
         self.statuses.extend(done.map(|pull| pull.end("409 Batch Completed")));
     }

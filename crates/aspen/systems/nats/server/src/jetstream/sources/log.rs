@@ -75,7 +75,7 @@ impl LogReader {
         Ok(first_deliveries(messages, &mut self.deliveries, pending))
     }
 
-    /// Waits for one event, and takes those that are ready with it.
+    /// Waits for one event, and also takes the other events that are ready.
     async fn read(&mut self, demand: Demand) -> JsResult<()> {
         let deadline = Instant::now() + demand.wait;
         let tail = self.tail.get_or_insert_with(|| self.log.log.tail_through_outages(self.next));

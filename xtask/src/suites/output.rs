@@ -1,5 +1,6 @@
 //! Shows the output of a command, keeps it in a log, and finds the names of tests in it.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Command, ExitStatus};
@@ -10,6 +11,8 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_secs(1);
 /// The summary repeats at most so many lines about the causes of a suite's failure.
 const MAX_CAUSE_LINES: usize = 40;
+/// The same for the end of a failed command that has named no cause.
+const TAIL_LINES: usize = 15;
 /// Characters of such a line.
 const MAX_CAUSE_CHARS: usize = 500;
 
@@ -26,6 +29,8 @@ pub(super) struct Tests {
     pub(super) causes: Vec<String>,
     /// How many of the next lines belong to the last cause.
     cause_lines_left: usize,
+    /// The newest lines.
+    tail: VecDeque<String>,
 }
 
 impl Tests {
@@ -44,7 +49,18 @@ impl Tests {
         }
     }
 
+    /// Takes the end of the output for the cause of a failure, if no other is known.
+    pub(super) fn note_failure(&mut self) {
+        if self.causes.is_empty() {
+            self.causes.extend(self.tail.drain(..));
+        }
+    }
+
     fn read(&mut self, line: &str) {
+        self.tail.push_back(line.chars().take(MAX_CAUSE_CHARS).collect());
+        if self.tail.len() > TAIL_LINES {
+            self.tail.pop_front();
+        }
         self.read_cause(line);
         self.has_rust_result |= line.starts_with("test result:");
         // A child process of a test may have begun the line.
@@ -106,6 +122,14 @@ mod tests {
         let lines = [&panic[..], &["stack backtrace:"], &page, &["ok      docs/logs.md"]];
         lines.concat().iter().for_each(|line| tests.read(line));
         assert_eq!(tests.causes, [panic, page].concat());
+    }
+
+    #[test]
+    fn the_end_of_the_output_stands_for_an_unknown_cause() {
+        let mut tests = Tests::default();
+        (1..=100).for_each(|number| tests.read(&number.to_string()));
+        tests.note_failure();
+        assert_eq!((tests.causes.len(), &*tests.causes[TAIL_LINES - 1]), (TAIL_LINES, "100"));
     }
 
     #[test]

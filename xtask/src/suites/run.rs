@@ -202,6 +202,7 @@ impl<'a> Run<'a> {
                 break;
             } else if !status.success() {
                 faults.push(format!("command: {line}"));
+                tests.note_failure();
             }
         }
         if faults.is_empty() {

@@ -13,10 +13,11 @@ async function runCases(cases, run) {
     });
     try {
       await Promise.race([run(body, `j${Math.random().toString(36).slice(2, 10)}`), deadline]);
-      console.log(`${title} ... ok`);
+      console.log(`ok      ${title}`);
     } catch (error) {
       failures += 1;
-      console.log(`${title} ... FAILED`, error);
+      // `cargo xtask test` repeats lines of this form in its summary.
+      console.log(`FAILED  ${title}, on ${process.env.NATS_SIDE}:`, error);
     }
     clearTimeout(timer);
   }

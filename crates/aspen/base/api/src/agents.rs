@@ -5,10 +5,11 @@
 use net_types::{EntityId, PeerAddr};
 
 use crate::cluster::{
-    ClusterMember, ClusterStateResult, Done, Machine, MembersResult, MetricsResult,
+    ClusterMember, ClusterStateResult, Done, MAX_VERSION_BYTES, Machine, MembersResult,
+    MetricsResult,
 };
 use crate::limits::{MAX_AGENTS, MAX_MACHINE_NAME_BYTES};
-use crate::{Kind, MemberId, Needs, family, record, request};
+use crate::{Kind, Level, MemberId, Needs, family, record, request};
 
 record! {
     /// An agent of a cluster.
@@ -21,6 +22,16 @@ record! {
         pub machine: String [MAX_MACHINE_NAME_BYTES],
         /// When it has joined, in Unix milliseconds.
         pub added_ms: u64,
+        /// Its program at its last start; absent until the agent has said it.
+        pub build: Option<Build>,
+    }
+
+    /// The program that an agent runs.
+    pub struct Build {
+        /// Such as `0.1.0`.
+        pub version: String [MAX_VERSION_BYTES],
+        /// The highest feature level that it understands.
+        pub top_level: Level,
     }
 
     /// The answer to [`ListAgents`].
@@ -81,7 +92,7 @@ impl Agent {
             is_voter: false,
             is_learner: false,
             is_leader: false,
-            top_level: None,
+            top_level: self.build.as_ref().map(|build| build.top_level),
             is_disk_full: false,
         }
     }

@@ -12,7 +12,7 @@ use crate::{Kind, Level, MemberId, Needs, Revision, SecretText, family};
 use crate::{numbers, record, request};
 
 /// Maximum size of a version text in bytes.
-const MAX_VERSION_BYTES: usize = 64;
+pub const MAX_VERSION_BYTES: usize = 64;
 
 numbers! {
     /// How a node judges its cluster.
@@ -134,6 +134,14 @@ record! {
         pub top_level: Level,
         /// Whether it rejects requests without a token.
         pub requires_tokens: bool,
+    }
+
+    /// The answer to [`FinishUpgrade`].
+    pub struct UpgradeResult {
+        /// The feature level before the request.
+        pub previous: Level,
+        /// The feature level now.
+        pub level: Level,
     }
 
     /// A member and where it can be reached.
@@ -613,4 +621,13 @@ request! {
     reply: Done;
     kind: |_| Kind::Write;
     needs: |_| Needs::Admin("accept a smaller cluster");
+
+    /// Raises the feature level to that of the members' programs. Older versions cannot start afterwards.
+    /// `CONFLICT` while a server or an agent runs an older version, or a server does not answer.
+    pub struct FinishUpgrade {}
+    number: family::UPGRADE, 0;
+    reply: UpgradeResult;
+    kind: |_| Kind::Membership;
+    needs: |_| Needs::Admin("finish an upgrade");
+    audit: |_| "finish the upgrade".to_owned();
 }

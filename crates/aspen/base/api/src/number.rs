@@ -34,6 +34,8 @@ pub mod family {
     pub const AGENT: u16 = 190;
     /// Leases.
     pub const LEASE: u16 = 200;
+    /// Upgrades.
+    pub const UPGRADE: u16 = 210;
     /// Coordination primitives.
     pub const COORDINATION: u16 = 220;
     /// The service registry.
@@ -100,6 +102,7 @@ pub mod family {
             SETTINGS => "the settings service",
             AGENT => "the agent service",
             LEASE => "the lease service",
+            UPGRADE => "the upgrade service",
             COORDINATION => "the coordination service",
             SERVICE => "the service registry",
             PROXY => "the proxy service",
@@ -175,15 +178,15 @@ impl fmt::Debug for Number {
 /// A feature level: what a node, or a whole cluster, understands. Each level includes those below.
 ///
 /// Every request, log entry and stored layout belongs to a level. A cluster works at the level of a
-/// replicated record that rises only when all members understand the next one, so a member never
+/// replicated record. An operator raises it once all members understand the next one, so a member never
 /// meets what it cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// The level of a new cluster.
+    /// The level of a new cluster, which rises to that of its first member at once. No release works at it.
     pub const FIRST: Self = Self(1);
-    /// Leases have owners, and each ends at one revision.
+    /// Version 0.1. Leases have owners, and each ends at one revision.
     pub const LEASE_OWNERS: Self = Self(2);
     /// The highest level that this build understands.
     pub const TOP: Self = Self::LEASE_OWNERS;

@@ -18,19 +18,51 @@ use aspen_api::{ApiError, KeyValueStore, RequestId, StoreFuture};
 #[derive(Clone)]
 pub struct AnyStore(Arc<dyn Boxed>, Option<TeamName>);
 
+/// A store that passes each transaction through a function first.
+struct Adjusted<S, F>(S, F);
+
 macro_rules! forward {
     ($($method:ident($($name:ident: $type:ty),*) -> $reply:ty;)*) => {
         trait Boxed: Send + Sync {
+            fn transact_once(
+                &self,
+                id: Option<RequestId>,
+                transaction: Transact,
+            ) -> BoxFuture<'_, Result<TransactResult, ApiError>>;
+
             $(fn $method(&self, $($name: $type),*) -> BoxFuture<'_, Result<$reply, ApiError>>;)*
         }
 
-        impl<S: KeyValueStore> Boxed for S {
+        impl<S, F> Boxed for Adjusted<S, F>
+        where
+            S: KeyValueStore,
+            F: Fn(&mut Transact) -> Result<(), ApiError> + Send + Sync,
+        {
+            fn transact_once(
+                &self,
+                id: Option<RequestId>,
+                mut transaction: Transact,
+            ) -> BoxFuture<'_, Result<TransactResult, ApiError>> {
+                match (self.1)(&mut transaction) {
+                    Ok(()) => Box::pin(self.0.transact_once(id, transaction)),
+                    Err(error) => Box::pin(std::future::ready(Err(error))),
+                }
+            }
+
             $(fn $method(&self, $($name: $type),*) -> BoxFuture<'_, Result<$reply, ApiError>> {
-                Box::pin(KeyValueStore::$method(self, $($name),*))
+                Box::pin(self.0.$method($($name),*))
             })*
         }
 
         impl KeyValueStore for AnyStore {
+            fn transact_once(
+                &self,
+                id: Option<RequestId>,
+                transaction: Transact,
+            ) -> impl StoreFuture<TransactResult> {
+                team::scope(self.1.clone(), self.0.transact_once(id, transaction))
+            }
+
             $(fn $method(&self, $($name: $type),*) -> impl StoreFuture<$reply> {
                 team::scope(self.1.clone(), Boxed::$method(&*self.0, $($name),*))
             })*
@@ -43,7 +75,6 @@ forward! {
     batch_read(read: BatchRead) -> BatchReadResult;
     scan(scan: ScanKeys) -> ScanResult;
     changes(read: ReadChanges) -> ChangesResult;
-    transact_once(id: Option<RequestId>, transaction: Transact) -> TransactResult;
     grant_lease(grant: LeaseGrant) -> LeaseGrantResult;
     revoke_lease(revoke: LeaseRevoke) -> LeaseRevokeResult;
     keep_lease_alive(keepalive: LeaseKeepalive) -> LeaseKeepaliveResult;
@@ -54,7 +85,16 @@ forward! {
 impl AnyStore {
     /// Hides the type of a store.
     pub fn new(store: impl KeyValueStore) -> Self {
-        Self(Arc::new(store), None)
+        Self::adjusting(store, |_| Ok(()))
+    }
+
+    /// The same, where `adjust` may change or refuse each transaction, such as with
+    /// [`fit_to_level`](crate::fit_to_level).
+    pub fn adjusting(
+        store: impl KeyValueStore,
+        adjust: impl Fn(&mut Transact) -> Result<(), ApiError> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(Adjusted(store, adjust)), None)
     }
 
     /// The same store, whose writes count for the quota of a team. A handler of a request needs this only if

@@ -6,8 +6,8 @@ use aspen_api::codec::Wire;
 use aspen_api::kv::{BatchRead, Consistency, Item, KeyValue, ReadKey, WriteOperation};
 use aspen_api::service::Caller;
 use aspen_api::{
-    ApiError, ClusterTime, ErrorCode, Key, KeyRange, KeyValueStore, LeaseId, Lineage, LogTime,
-    RESERVED_PREFIXES, Revision, Scope,
+    ApiError, ClusterTime, ErrorCode, Key, KeyRange, KeyValueStore, LeaseId, Level, Lineage,
+    LogTime, RESERVED_PREFIXES, Revision, Scope,
 };
 use bytes::Bytes;
 use serde::Serialize;
@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use crate::column::{Column, NameOf, Readers};
 use crate::key::{Pattern, RowKey};
 use crate::limits::MAX_TABLES;
+use crate::migration::{Codec, Migration, unmarked};
 use crate::requests::{Cell, TableInfo};
 use crate::scan::Scan;
 
@@ -35,8 +36,7 @@ type CredentialOf<K, V> = fn(K, V) -> (String, Lineage);
 pub struct Table<K: 'static, V: 'static> {
     name: &'static str,
     pub(crate) pattern: Pattern,
-    encode: fn(&V) -> Result<Bytes, String>,
-    decode: fn(Bytes) -> Result<V, String>,
+    pub(crate) codec: Codec<V>,
     blobs: Option<(&'static str, BlobsOf<V>)>,
     kind: Option<&'static str>,
     union: Option<&'static str>,
@@ -93,7 +93,7 @@ impl<K, V: Wire> Table<K, V> {
     /// `K`. It must begin with a reserved prefix, usually `_sys:`.
     pub const fn new(name: &'static str, pattern: &'static str) -> Self {
         let encode = |value: &V| match value.check() {
-            Ok(()) => Ok(value.to_bytes()),
+            Ok(()) => unmarked(value.to_bytes()),
             Err(error) => Err(error.to_string()),
         };
         let decode = |bytes| V::from_newer(bytes).map_err(|error| error.to_string());
@@ -131,8 +131,7 @@ impl<K, V> Table<K, V> {
         Self {
             name,
             pattern,
-            encode,
-            decode,
+            codec: Codec { encode, decode, older: None },
             blobs: None,
             kind: None,
             union: None,
@@ -145,6 +144,16 @@ impl<K, V> Table<K, V> {
             columns: &[],
             readers,
         }
+    }
+
+    /// Declares that earlier versions stored another type. The table reads both, and writes the new one once the
+    /// upgrade is finished. The keys stay.
+    ///
+    /// Write such rows only through `Site::store`, and compare their revisions, not their bytes. Raw rows may
+    /// begin with any bytes, so they cannot be migrated: declare a second table.
+    #[must_use]
+    pub const fn migrated<Old>(self, migration: &'static Migration<K, Old, V>) -> Self {
+        Self { codec: Codec { older: Some(migration), ..self.codec }, ..self }
     }
 
     /// Declares all that readers see of a row. A table without columns cannot be read. Never show a secret,
@@ -233,15 +242,17 @@ impl<K, V> Table<K, V> {
 
     /// A value as it is stored. `TOO_LARGE` if it exceeds a limit of its type.
     pub fn encode(&self, value: &V) -> Result<Bytes, ApiError> {
-        (self.encode)(value).map_err(|why| {
-            let text = format!("a row of the table {} cannot be stored: {why}", self.name);
-            ApiError::new(ErrorCode::TooLarge, text)
-        })
+        self.codec.encode(value).map_err(|why| self.cannot_store(&why))
+    }
+
+    fn cannot_store(&self, why: &str) -> ApiError {
+        let text = format!("a row of the table {} cannot be stored: {why}", self.name);
+        ApiError::new(ErrorCode::TooLarge, text)
     }
 
     /// The value that is stored under a key. `INTERNAL_ERROR` if it is damaged.
     pub fn decode(&self, key: &Key, value: Bytes) -> Result<V, ApiError> {
-        (self.decode)(value).map_err(|why| damaged(key, &why))
+        self.codec.decode(value).map_err(|why| damaged(key, &why))
     }
 }
 
@@ -344,6 +355,9 @@ pub trait AnyTable: Send + Sync {
     /// Whether its pattern has a `{}` for each part of its keys.
     fn is_well_formed(&self) -> bool;
 
+    /// A value in the newest layout that a feature level allows. See [`Table::migrated`].
+    fn at_level(&self, key: &Key, value: Bytes, level: Level) -> Result<Bytes, ApiError>;
+
     /// The name that keeps the blobs of its rows, if they need blobs.
     fn blob_name(&self) -> Option<&'static str>;
 
@@ -406,6 +420,13 @@ impl<K: RowKey, V> AnyTable for Table<K, V> {
 
     fn is_well_formed(&self) -> bool {
         self.pattern.fits(K::PARTS)
+    }
+
+    fn at_level(&self, key: &Key, value: Bytes, level: Level) -> Result<Bytes, ApiError> {
+        if self.codec.older.is_none() {
+            return Ok(value);
+        }
+        self.codec.encode_at(self.decode(key, value)?, level).map_err(|why| self.cannot_store(&why))
     }
 
     fn blob_name(&self) -> Option<&'static str> {

@@ -36,6 +36,7 @@ mod status;
 mod superseded;
 pub(crate) mod tables;
 mod ticket_file;
+mod upgrade;
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -183,6 +184,7 @@ fn ended(end: Option<Result<(), RunError>>) -> ExitCode {
                 RunError::Settings(_)
                 | RunError::Setup(_)
                 | RunError::Superseded
+                | RunError::AgentTooOld
                 | RunError::AgentRemoved => ExitCode::from(2),
                 _ => ExitCode::FAILURE,
             }

@@ -10,6 +10,7 @@ mod rotation;
 mod status;
 mod stolen;
 pub(crate) mod support_bundle;
+mod upgrade;
 mod verdict;
 
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ use aspen_secrets::GetNodeAuthority;
 use serde_json::json;
 use tokio::time::timeout;
 
-use self::args::ClusterCommand;
+use self::args::{ClusterCommand, UpgradeCommand};
 use self::change::Changer;
 use self::health::{health, metrics};
 use self::one_node::ask;
@@ -75,8 +76,10 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
         ClusterCommand::Init => Ok(changed(&client.send(InitCluster {}).await?, &[], is_verbose)),
         ClusterCommand::Status => {
             let told = known_members(client).await?;
-            let all = told.clone().with_agents(&members::agents(client).await?);
-            let outcome = status(&all, is_verbose);
+            let agents = members::agents(client).await?;
+            let mut all = told.clone().with_agents(&agents);
+            let versions = upgrade::versions(client, &mut all, &agents).await;
+            let outcome = status(&all, &versions, is_verbose);
             let outcome = crate::settings::with_differences(outcome, client, &told).await;
             let unwell = members::unwell(client, &told).await;
             Ok(unwell.iter().fold(outcome, |outcome, note| outcome.and_note(note)))
@@ -160,6 +163,7 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<Ou
             rotation::keys(client, keep_seal_key, printer).await
         }
         ClusterCommand::Release => release(client).await,
+        ClusterCommand::Upgrade(UpgradeCommand::Finish) => upgrade::finish(client).await,
         ClusterCommand::Snapshot { of } => {
             let index = ask(client, of.node, TriggerSnapshot {}).await?.snapshot_index;
             let json = json!({ "status": "success", "snapshot_index": index });

@@ -29,6 +29,7 @@ const BACKUP: Columns<(String, Option<Manifest>)> = columns!(|(id, manifest)| {
         Some(it) if it.gap_count > 0 => "incomplete",
         Some(_) => "stored",
     },
+    version: manifest.as_ref().and_then(|it| Some(&it.rows.as_ref()?.program_version)),
     keys: manifest.as_ref().and_then(|it| Some(it.rows.as_ref()?.key_count)),
     files: manifest.as_ref().map(|it| it.blob_count),
     logs: manifest.as_ref().map(|it| it.log_count),

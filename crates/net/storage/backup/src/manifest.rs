@@ -60,6 +60,8 @@ pub struct Rows {
     pub key_count: u64,
     /// The version of their layout.
     pub version: u32,
+    /// The version of a member's program, such as `0.1.0`. It and all later versions can restore the rows.
+    pub program_version: String,
     /// The feature level of the cluster.
     pub level: u32,
     /// Whether the cluster rejected requests without a token.

@@ -3,7 +3,7 @@
 use net_types::{EntityId, NodeId, UnixMillis};
 
 use super::BoxFuture;
-use crate::{ApiError, LogTime, MemberId};
+use crate::{ApiError, Level, LogTime, MemberId};
 
 /// A node as a member of its cluster. What it says is what the node knows: another node may lead by now.
 pub trait Member: Send + Sync + 'static {
@@ -17,6 +17,11 @@ pub trait Member: Send + Sync + 'static {
 
     /// The leader, if one is known.
     fn leader_id(&self) -> Option<MemberId>;
+
+    /// The feature level of the cluster. Work that older members would not understand waits for its level.
+    fn feature_level(&self) -> Level {
+        Level::TOP
+    }
 
     /// Log time now, as this node would stamp an entry. Use it for the ends of keys, leases and locks.
     fn log_time(&self) -> LogTime;

@@ -216,8 +216,8 @@ impl Route {
             return Err(ApiError::new(
                 ErrorCode::Unsupported,
                 format!(
-                    "{} needs feature level {}, and the cluster is at level {level} until all \
-                     members understand more; see the cluster's status",
+                    "{} needs feature level {}, and the cluster is at level {level}. Upgrade all \
+                     members, and run: aspen cluster upgrade finish",
                     self.counts.name, self.since
                 ),
             ));

@@ -241,6 +241,10 @@ fn member_samples() -> Vec<Sample> {
             },
         ),
         Sample::of(aspen_api::cluster::AcceptClusterSize {}, Done {}),
+        Sample::of(
+            aspen_api::cluster::FinishUpgrade {},
+            aspen_api::cluster::UpgradeResult { previous: Level(2), level: Level(3) },
+        ),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
         Sample::of(
             GetVerdict { has_names: true, without: vec![MemberId(3)], is_for_good: false },
@@ -263,8 +267,9 @@ fn member_samples() -> Vec<Sample> {
 }
 
 fn agent() -> Agent {
+    let build = Some(aspen_api::agents::Build { version: "1".into(), top_level: Level(2) });
     let addr = PeerAddr::direct(EntityId([0xee; 32]), ([127, 0, 0, 1], 80).into());
-    Agent { node_id: MemberId(3), addr, machine: "a".into(), added_ms: 5 }
+    Agent { node_id: MemberId(3), addr, machine: "a".into(), added_ms: 5, build }
 }
 
 fn token_key() -> TokenKey {

@@ -42,7 +42,10 @@ pub(crate) const AGENTS: Table<String, Agent> =
 pub(crate) struct Agents(watch::Sender<Vec<Agent>>);
 
 /// All agents, by number.
-async fn read(store: &AnyStore, consistency: Consistency) -> Result<Vec<Agent>, ApiError> {
+pub(super) async fn read(
+    store: &AnyStore,
+    consistency: Consistency,
+) -> Result<Vec<Agent>, ApiError> {
     let rows = AGENTS.scan().consistency(consistency).all(store).await?.complete()?;
     let mut agents: Vec<Agent> = rows.into_iter().map(|row| row.value).collect();
     agents.sort_by_key(|agent| agent.node_id);
@@ -50,7 +53,10 @@ async fn read(store: &AnyStore, consistency: Consistency) -> Result<Vec<Agent>, 
 }
 
 /// The servers that a node knows with some agents, and the machines of both.
-fn with_servers(node: &ClusterNode, agents: &[Agent]) -> (Vec<ClusterMember>, Vec<Machine>) {
+pub(super) fn with_servers(
+    node: &ClusterNode,
+    agents: &[Agent],
+) -> (Vec<ClusterMember>, Vec<Machine>) {
     let mut members = node.cluster_state().nodes;
     let mut machines = node.machines(&members);
     members.extend(agents.iter().map(Agent::member));

@@ -135,7 +135,8 @@ pub(crate) async fn open(
         ..blob_options(settings, &site.pool)
     };
     let id = list_id(site.clone());
-    let (logs, daemons) = aspen_logs_server::options(node.store(), id, members, &clients.logs);
+    let (logs, daemons) =
+        aspen_logs_server::options(site.store.clone(), id, members, &clients.logs);
     let creators = clients.logs.clone();
     let teams: Option<Teams> = Some(Arc::new(move |id| creators.team(id)));
     let users = clients.logs.clone();

@@ -15,7 +15,7 @@ use aspen_api::service::{Interceptor, Origin, Others, Service, Services};
 use aspen_cluster::{ClusterNode, ClusterServices, RequestServer, core_services};
 use aspen_kv::Intercepted;
 use aspen_listener::{HttpListener, ListenerContext, PartListener, WebPart};
-use aspen_part::{AnyStore, InvalidSetting, Part, Ports, Site, Tables};
+use aspen_part::{InvalidSetting, Part, Ports, Site, Tables};
 use member::{NodeDisk, form, remember_tokens, say_what_it_is_in, start_node};
 pub(crate) use member::{ensure_readable, open_folder};
 use net_blobs::Blobs;
@@ -45,6 +45,7 @@ use crate::node::run_error::RunError;
 use crate::node::settings::{Settings, SettingsError};
 use crate::node::status::{self, Cluster, ClusterAccess, ConsoleService, StatusService};
 use crate::node::ticket_file::TicketFile;
+use crate::node::upgrade::{self, Upgrades};
 use crate::node::{
     certificates, cluster_identity, cluster_settings, joining, maintenance, restore, superseded,
 };
@@ -309,6 +310,7 @@ fn systems(
     all.part.join(clients.part(site));
     all.part.join(crate::node::tables::part(site));
     let node = agents.node.clone();
+    all.part.join(Part::service(Upgrades { node: node.clone(), store: site.store.clone() }));
     all.part.join(Part::service(Invitations { site: site.clone(), node, agents: agents.clone() }));
     all.part.join(cluster_settings::part(site, settings.shared.clone()));
     Ok(all)
@@ -359,8 +361,9 @@ fn site(
     let key = identity.keypair.clone();
     let judge = node.clone();
     let owner = node.clone();
+    let tables = Tables::default();
     Site {
-        store: AnyStore::new(node.store()),
+        store: upgrade::store(node, &tables),
         guarded_store: crate::node::protected::guard(node.store()),
         freeze_rows: Arc::new(move || {
             let owner = owner.clone();
@@ -375,7 +378,7 @@ fn site(
             has_tls: settings.http.tls.is_some(),
             tokens: settings.tokens.policy(),
         },
-        tables: Tables::default(),
+        tables,
         shareables: aspen_part::Shareables::default(),
         others: Others::default(),
         mesh: mesh.clone(),

@@ -82,9 +82,10 @@ pub(crate) async fn open(settings: &Settings) -> Result<Option<Rebuild>, BackupE
     };
     let refusal = match &rebuild.restore.manifest.rows {
         None => "this is the backup of a mesh; restore it with \"aspen mesh start --restore\"",
-        Some(rows) if rows.level > settings.top_level.0 => {
-            "a newer version has written the backup; restore it with that version"
-        }
+        Some(rows) if rows.level > settings.top_level.0 => &format!(
+            "a newer version has written the backup; restore it with version {}",
+            rows.program_version
+        ),
         Some(rows) if rows.version != ROWS_VERSION => {
             "another version has written the backup; only that version can read it"
         }

@@ -121,6 +121,13 @@ pub(crate) enum RunError {
          --agent\" here, with a new invitation from \"aspen cluster invite --agent\""
     )]
     AgentRemoved,
+    /// The cluster's feature level is above that of this agent.
+    #[error(
+        "this agent runs version {}, and its cluster has finished the upgrade to a newer one. Install the \
+         version that the servers run",
+        env!("CARGO_PKG_VERSION")
+    )]
+    AgentTooOld,
     /// The cluster has a later era, which the next start joins.
     #[error("the cluster was recovered. Start this node again, and it joins by itself")]
     Rejoins,
@@ -186,6 +193,7 @@ impl RunError {
             | Self::Setup(_)
             | Self::Unfinished(_)
             | Self::AgentRemoved
+            | Self::AgentTooOld
             | Self::Superseded
             | Self::Rejoins
             | Self::Unconfirmed

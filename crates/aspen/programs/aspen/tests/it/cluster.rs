@@ -53,7 +53,7 @@ pub(crate) fn join_with(
     learner
         .as_object_mut()
         .unwrap()
-        .retain(|key, _| !["top_level", "machine", "name"].contains(&&**key));
+        .retain(|key, _| !["top_level", "version", "machine", "name"].contains(&&**key));
     let entity = node.field("entity_id");
     let expected = json!({ "node_id": id, "endpoint_id": entity, "is_leader": false,
                            "is_voter": false, "is_learner": true, "addrs": [node.field("udp")],
@@ -92,10 +92,10 @@ fn a_lone_node_says_how_it_is() {
     let own = json!({ "machine": machine, "name": machine, "node_id": 5, "endpoint_id": entity,
                       "role": "leader", "is_leader": true, "is_voter": true,
                       "is_learner": false, "addrs": [node.field("udp")], "top_level": top,
-                      "is_disk_full": false });
+                      "is_disk_full": false, "version": env!("CARGO_PKG_VERSION") });
     assert_eq!(
         status,
-        json!({ "count": 1, "items": [own], "feature_level": top,
+        json!({ "count": 1, "items": [own], "feature_level": top, "upgrade": "none",
                 "told_by": 5, "age_ms": 0, "is_removed": false, "setting_differences": differences })
     );
     let text = cli.run(&["cluster", "status"]).text().to_owned();

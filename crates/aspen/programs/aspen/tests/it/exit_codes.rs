@@ -116,6 +116,8 @@ const COMMANDS: &[(&str, i32)] = &[
     ("cluster metrics --node 9", NOT_FOUND),
     ("cluster prometheus --node 9", NOT_FOUND),
     ("cluster ticket", 0),
+    ("cluster upgrade finish", 0),
+    ("support-bundle BUNDLE", 0),
     ("cluster settings ls", 0),
     ("cluster settings set max-clients=200", 0),
     ("cluster settings rm max-clients", 0),
@@ -519,6 +521,7 @@ struct Typed {
     /// Where a file can be made.
     new: String,
     folder: String,
+    bundle: String,
 }
 
 impl Typed {
@@ -534,11 +537,12 @@ impl Typed {
         let new = folder.path().join("new");
         // A port on which somebody listens who never answers would cost five seconds.
         let peer = format!("{}@127.0.0.1:1", "ab".repeat(32));
+        let bundle = folder.path().join("bundle.tar.gz").display().to_string();
         let other = folder.path().join("folder");
         std::fs::create_dir(&other).unwrap();
         let new = new.display().to_string();
         let folder = other.display().to_string();
-        Self { token, peer, file, new, folder }
+        Self { token, peer, file, new, folder, bundle }
     }
 
     fn run(&self, cli: &Cli, command: &str, more: &[&str]) -> Ran {
@@ -548,6 +552,7 @@ impl Typed {
             "PEER" => &self.peer,
             "FILE" => &self.file,
             "NEW" => &self.new,
+            "BUNDLE" => &self.bundle,
             "FOLDER" => &self.folder,
             "INVITATION" => invitation.expose(),
             "HASH" => NO_BLOB,

@@ -11,6 +11,10 @@ use crate::cli::Cli;
 use crate::cluster::TIMING;
 use crate::process::{Node, program, ticket, ticket_path, until};
 
+const OLD: u32 = Level::TOP.0;
+const NEW: u32 = OLD + 1;
+const FINISH: [&str; 3] = ["cluster", "upgrade", "finish"];
+
 /// A node of a folder whose program understands levels up to `top`.
 fn start(folder: &Path, top: u32, flags: &[&str]) -> Node {
     let flags = [&TIMING[..], flags].concat();
@@ -33,18 +37,24 @@ fn status(cli: &Cli) -> (Value, String) {
     (ran.json(), note)
 }
 
-fn level(cli: &Cli) -> u64 {
-    status(cli).0["feature_level"].as_u64().unwrap()
+fn level(cli: &Cli) -> u32 {
+    status(cli).0["feature_level"].as_u64().unwrap().try_into().unwrap()
+}
+
+/// Ends the upgrade once the leader has heard from all members.
+fn finish(cli: &Cli) {
+    until("the end of the upgrade", || (cli.run(&FINISH).code == 0).then_some(()));
+    until("the new level", || (level(cli) == NEW).then_some(()));
 }
 
 #[test]
-fn the_level_rises_when_the_last_member_is_upgraded_and_not_before() {
+fn the_way_back_is_open_until_an_operator_finishes_the_upgrade() {
     let folder = TempDir::new().unwrap();
     let path = |name: &str| folder.path().join(name);
-    let first = start(&path("1"), 1, &["--node-id", "1"]);
+    let first = start(&path("1"), OLD, &["--node-id", "1"]);
     let cli = Cli::of(&first);
-    let (second, two) = join(&path("2"), 1, &cli, &first);
-    let (third, three) = join(&path("3"), 1, &cli, &first);
+    let (second, two) = join(&path("2"), OLD, &cli, &first);
+    let (third, three) = join(&path("3"), OLD, &cli, &first);
     let two = two.to_string();
     let three = three.to_string();
     let voters = cli.run(&["cluster", "change-membership", "1", &two, &three]);
@@ -56,55 +66,72 @@ fn the_level_rises_when_the_last_member_is_upgraded_and_not_before() {
 
     // One member after the other is upgraded, and one is taken back before the step.
     third.stop();
-    let third = start(&path("3"), 2, &[]);
+    let third = start(&path("3"), NEW, &[]);
     second.stop();
-    let second = start(&path("2"), 2, &[]);
+    let second = start(&path("2"), NEW, &[]);
     second.stop();
-    let second = start(&path("2"), 1, &[]);
+    let second = start(&path("2"), OLD, &[]);
     until("status naming the members that hold the step back", || {
         let (_, note) = status(&Cli::of(&third));
-        let names = |id: &str| note.contains(&format!("/{id} understands level 1"));
+        let names = |id: &str| {
+            let waiting = note.lines().find_map(|line| line.split_once("It waits for "));
+            waiting
+                .is_some_and(|(_, all)| all.split(", ").any(|it| it.ends_with(&format!("/{id}"))))
+        };
         (names("1") && names(&two) && !names(&three)).then_some(())
     });
-    assert_eq!(level(&cli), 1);
+    until("a refusal that names the old member", || {
+        let ran = cli.run(&FINISH);
+        assert_ne!(ran.code, 0);
+        ran.stderr.contains(&format!("/{two} runs an older version")).then_some(())
+    });
     assert_eq!(cli.run(&["kv", "set", "k", "before"]).code, 0);
 
     second.stop();
-    let second = start(&path("2"), 2, &[]);
+    let second = start(&path("2"), NEW, &[]);
     first.stop();
-    let first = start(&path("1"), 2, &[]);
-    until("the step", || (level(&Cli::of(&second)) == 2).then_some(()));
+    let first = start(&path("1"), NEW, &[]);
+    until("the advice", || (status(&Cli::of(&second)).0["upgrade"] == "unfinished").then_some(()));
+    assert_eq!(Cli::of(&second).run(&["kv", "get", "k"]).text(), "before");
+    first.stop();
+    let first = start(&path("1"), OLD, &[]);
+    assert_eq!(Cli::of(&first).run(&["kv", "set", "old", "again"]).code, 0);
+    first.stop();
+    let first = start(&path("1"), NEW, &[]);
+    assert_eq!(level(&Cli::of(&second)), OLD);
+    finish(&Cli::of(&first));
+    assert_eq!(Cli::of(&second).json(&FINISH).json()["has_changed"], false);
     assert_eq!(Cli::of(&second).run(&["kv", "get", "k"]).text(), "before");
 
     // There is no way back for a member: it says which versions are meant and changes nothing.
     first.stop();
-    let refusal = refused(&path("1"), 1);
-    assert!(refusal.contains("needs feature level 2"), "{refusal}");
-    assert!(refusal.contains("understands level 1"), "{refusal}");
+    let refusal = refused(&path("1"), OLD);
+    assert!(refusal.contains(&format!("needs feature level {NEW}")), "{refusal}");
+    assert!(refusal.contains("no way back"), "{refusal}");
     assert!(refusal.contains(env!("CARGO_PKG_VERSION")), "{refusal}");
-    let first = start(&path("1"), 2, &[]);
-    until("the member's return", || (level(&Cli::of(&first)) == 2).then_some(()));
+    let first = start(&path("1"), NEW, &[]);
+    until("the member's return", || (level(&Cli::of(&first)) == NEW).then_some(()));
 
     // Nor does a node join that understands less.
-    let late = start(&path("4"), 1, &["--ticket", ticket_path(first.folder()).to_str().unwrap()]);
+    let late = start(&path("4"), OLD, &["--ticket", ticket_path(first.folder()).to_str().unwrap()]);
     let addr = format!("{}@{}", late.field("entity_id"), late.field("udp"));
     let id = late.field("node_id");
     let cli = Cli::of(&second);
     let added = cli.run(&["cluster", "add-learner", "--node-id", &id, "--addr", &addr]);
     assert_eq!(added.code, 1, "{}", added.stderr);
-    assert!(added.stderr.contains("this cluster is at level 2"), "{}", added.stderr);
+    assert!(added.stderr.contains(&format!("this cluster is at level {NEW}")), "{}", added.stderr);
 }
 
 #[test]
 fn an_upgrade_brings_no_replaced_member_back() {
     let folder = TempDir::new().unwrap();
     let path = |number: usize| folder.path().join(number.to_string());
-    let mut nodes = vec![start(&path(0), 1, &["--node-id", "1"])];
+    let mut nodes = vec![start(&path(0), OLD, &["--node-id", "1"])];
     let mut ids = vec![1];
     // Each of these takes the place of the one before and the last is added beside it.
     for number in 1..4 {
         let newest = nodes.last().unwrap();
-        let (node, id) = join(&path(number), 1, &Cli::of(newest), newest);
+        let (node, id) = join(&path(number), OLD, &Cli::of(newest), newest);
         let id = id.to_string();
         let before = ids[number - 1].to_string();
         let promote = ["cluster", "promote", &id, "--force"];
@@ -129,20 +156,19 @@ fn an_upgrade_brings_no_replaced_member_back() {
     assert_eq!(members(&ticket), expected);
     for (number, id) in ids.iter().enumerate() {
         nodes.remove(number).stop();
-        nodes.insert(number, start(&path(number), 2, &[]));
+        nodes.insert(number, start(&path(number), NEW, &[]));
         assert_eq!(members(&ticket), expected, "after the upgrade of node {id}");
     }
-    until("the step", || (level(&ticket) == 2).then_some(()));
+    finish(&ticket);
     assert_eq!(members(&ticket), expected);
 }
 
 #[test]
 fn a_backup_of_a_newer_version_is_refused_and_leaves_no_trace() {
     let folder = TempDir::new().unwrap();
-    let newer = Level::TOP.0 + 1;
-    let node = start(&folder.path().join("1"), newer, &[]);
+    let node = start(&folder.path().join("1"), NEW, &[]);
     let cli = Cli::of(&node);
-    until("the step", || (level(&cli) == u64::from(newer)).then_some(()));
+    until("the step", || (level(&cli) == NEW).then_some(()));
     let backup = folder.path().join("backup");
     let file = backup.to_str().unwrap();
     assert_eq!(cli.run(&["backup", "create", file]).code, 0);

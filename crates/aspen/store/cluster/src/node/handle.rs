@@ -318,6 +318,12 @@ impl ClusterNode {
         self.0.members.transfer_leader(target).await
     }
 
+    /// Raises the feature level. `CONFLICT` unless all voters and learners have lately reported that they
+    /// understand it.
+    pub async fn raise_level(&self, level: Level) -> Result<(), ApiError> {
+        self.0.members.raise_level(level).await
+    }
+
     /// Hands leadership to a voter that `is_fit` and has nearly the whole log, and waits until another node
     /// leads. `CONFLICT` if there is no such voter.
     pub async fn transfer_to_any(&self, is_fit: impl Fn(MemberId) -> bool) -> Result<(), ApiError> {

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use aspen_api::service::{BoxFuture, Member};
-use aspen_api::{LogTime, MemberId, UnixMillis};
+use aspen_api::{Level, LogTime, MemberId, UnixMillis};
 use net_node::WallClock;
 use net_types::EntityId;
 
@@ -12,6 +12,10 @@ use super::handle::ClusterNode;
 impl Member for ClusterNode {
     fn id(&self) -> MemberId {
         self.member_id()
+    }
+
+    fn feature_level(&self) -> Level {
+        self.0.consensus.applied.level()
     }
 
     fn leader_id(&self) -> Option<MemberId> {

@@ -21,8 +21,8 @@ use net_log::EntryId;
 use net_types::{Instant, lock, lock_for_disk};
 
 const MAGIC: [u8; 8] = *b"ASPENSNP";
-/// The version of data folders, snapshots and backups. Also raise it when a service can no longer read its old
-/// rows.
+/// The version of the files that hold rows: data folders, snapshots and backups. Versions of the program must
+/// agree on it, so it stays. Rows change with the feature level.
 pub const ROWS_VERSION: u32 = 10;
 const HEAD_BYTES: usize = 12;
 /// Bytes hashed at a time.

@@ -21,7 +21,7 @@ pub enum StoreError {
     /// The state, or an entry of the log, needs a newer program. Nothing of it was applied.
     #[error(
         "{what} needs feature level {level}, and this program, version {version}, understands level \
-         {top}: start the version that the other members run",
+         {top}. The upgrade was finished, so there is no way back: install the version that the other members run",
         version = env!("CARGO_PKG_VERSION")
     )]
     TooNew {

@@ -24,6 +24,17 @@ pub(crate) struct FirstNode {
 }
 
 #[derive(Debug, Subcommand)]
+pub(crate) enum UpgradeCommand {
+    /// Turn on the features of the new version, and close the way back.
+    ///
+    /// First install the new version on one machine after the other, and restart it. Until you finish, the cluster
+    /// stores its data in the old formats, so each machine can go back to the old version. Afterwards, the old
+    /// version can only restore a backup from before.
+    #[command(after_help = "Example:\n  aspen cluster status\n  aspen cluster upgrade finish")]
+    Finish,
+}
+
+#[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Create a cluster of one node: the first one in the ticket.
     #[command(after_help = "Example:\n  aspen --ticket cluster-ticket.txt cluster init")]
@@ -223,6 +234,9 @@ Example:
         #[command(flatten)]
         at: FirstNode,
     },
+    /// End an upgrade to a new version.
+    #[command(subcommand)]
+    Upgrade(UpgradeCommand),
     /// Hand over leadership to another voter.
     #[command(after_help = "Example:\n  aspen cluster transfer-leader --to db-3")]
     TransferLeader {

@@ -1,7 +1,10 @@
-//! Prints the members of a cluster for `aspen cluster`, with notes on full disks and on the feature level.
+//! Prints the members of a cluster for `aspen cluster`, with notes on full disks and on upgrades.
 
 use aspen_api::cluster::{ClusterMember, ClusterStateResult, Machine, MembersResult, member_name};
 use aspen_command::{Columns, Outcome, Text, columns, members};
+use net_commands::Layout;
+
+use super::upgrade::{Versions, progress};
 
 /// The columns that `--verbose` adds to the table.
 const VERBOSE_COLUMNS: usize = 2;
@@ -15,13 +18,19 @@ fn role(node: &ClusterMember) -> &'static str {
     }
 }
 
-pub(super) fn status(told: &MembersResult, is_verbose: bool) -> Outcome {
-    let mut outcome = listed(&told.state, &told.machines, is_verbose);
+pub(super) fn status(told: &MembersResult, versions: &Versions, is_verbose: bool) -> Outcome {
+    let mut outcome = table(&told.state, &told.machines, Some(versions), is_verbose);
+    let upgrade = progress(told, versions);
+    outcome.json["upgrade"] = upgrade.state.into();
     outcome.json["told_by"] = told.told_by.0.into();
     outcome.json["age_ms"] = told.age_ms.into();
     outcome.json["is_removed"] = told.is_removed.into();
-    let notes: Vec<_> =
-        count(&told.state).into_iter().chain(members::caveat(told)).chain(outcome.note).collect();
+    let notes: Vec<_> = count(&told.state)
+        .into_iter()
+        .chain(members::caveat(told))
+        .chain(upgrade.note)
+        .chain(outcome.note)
+        .collect();
     Outcome { note: (!notes.is_empty()).then(|| notes.join("\n")), ..outcome }
 }
 
@@ -38,9 +47,19 @@ pub(super) fn listed(
     machines: &[Machine],
     is_verbose: bool,
 ) -> Outcome {
+    table(state, machines, None, is_verbose)
+}
+
+fn table(
+    state: &ClusterStateResult,
+    machines: &[Machine],
+    versions: Option<&Versions>,
+    is_verbose: bool,
+) -> Outcome {
     let columns: Columns<ClusterMember> = columns!(|it| {
         name "MACHINE": member_name(it.node_id, machines),
         role: role(it),
+        version: versions.and_then(|all| all.get(&it.node_id)),
         addrs "ADDRESS": it.addr.addrs.iter().map(ToString::to_string).collect::<Vec<_>>();
         node_id: it.node_id.0,
         endpoint_id: it.addr.entity_id.to_string(),
@@ -52,12 +71,11 @@ pub(super) fn listed(
         is_disk_full: it.is_disk_full,
     });
     let count = columns.listed.len() + if is_verbose { VERBOSE_COLUMNS } else { 0 };
-    let text = Text::List(columns.layout().listing(count));
+    let mut shown = [columns.listed, columns.details].concat();
+    shown.retain(|(_, key)| versions.is_some() || *key != "version");
+    let text = Text::List(Layout::new(&shown).listing(count - usize::from(versions.is_none())));
     let outcome = Outcome::list(&columns, &state.nodes, "").with("feature_level", state.level.0);
-    let notes: Vec<_> =
-        held_back(state, machines).into_iter().chain(full_disks(state, machines)).collect();
-    let note = (!notes.is_empty()).then(|| notes.join("\n"));
-    Outcome { text, note, ..outcome }
+    Outcome { text, note: full_disks(state, machines), ..outcome }
 }
 
 /// Which members' data disks are almost full.
@@ -68,31 +86,6 @@ fn full_disks(state: &ClusterStateResult, machines: &[Machine]) -> Option<String
         format!(
             "disk almost full: {}. Delete keys or other files, or enlarge the disk",
             names.join(", ")
-        )
-    })
-}
-
-/// Which members keep the feature level from rising to what others understand.
-fn held_back(state: &ClusterStateResult, machines: &[Machine]) -> Option<String> {
-    let wanted = state.nodes.iter().filter_map(|node| node.top_level).max()?;
-    if wanted <= state.level {
-        return None;
-    }
-    let servers = state.nodes.iter().filter(|node| !node.is_agent());
-    let holding = servers.filter(|node| node.top_level.is_none_or(|top| top < wanted));
-    let holding: Vec<_> = holding
-        .map(|node| match node.top_level {
-            Some(top) => format!("{} understands level {top}", member_name(node.node_id, machines)),
-            None => format!("{} has not reported", member_name(node.node_id, machines)),
-        })
-        .collect();
-    let level = state.level;
-    Some(if holding.is_empty() {
-        format!("the cluster is at feature level {level} and about to rise to {wanted}")
-    } else {
-        format!(
-            "the cluster is at feature level {level} and waits for {wanted}: {}",
-            holding.join(", ")
         )
     })
 }
@@ -143,10 +136,10 @@ mod tests {
         let expected = json!({ "count": 2, "items": [
             { "node_id": 1, "endpoint_id": one, "is_leader": true, "is_voter": true,
               "is_learner": false, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "is_disk_full": false, "machine": "db-1", "name": "db-1", "role": "leader" },
+              "is_disk_full": false, "machine": "db-1", "name": "db-1", "role": "leader", "version": null },
             { "node_id": 2, "endpoint_id": two, "is_leader": false, "is_voter": false,
               "is_learner": true, "addrs": ["127.0.0.1:1"], "top_level": null,
-              "is_disk_full": true, "machine": null, "name": "node-2", "role": "learner" },
+              "is_disk_full": true, "machine": null, "name": "node-2", "role": "learner", "version": null },
         ], "feature_level": 1 });
         assert_eq!(outcome.json, expected);
         let lines = format!(
@@ -162,8 +155,12 @@ mod tests {
             let since = Revision(5);
             let told_by = MemberId(1);
             let machines = machines.to_vec();
-            status(&MembersResult { state, since, told_by, age_ms, is_removed, machines }, false)
-                .note
+            status(
+                &MembersResult { state, since, told_by, age_ms, is_removed, machines },
+                &Versions::new(),
+                false,
+            )
+            .note
         };
         assert!(!told(0, false).unwrap().contains("knew"));
         assert!(told(14_200, false).unwrap().contains("what db-1 knew 14 s ago"));
@@ -171,18 +168,39 @@ mod tests {
     }
 
     #[test]
-    fn status_names_who_holds_the_feature_level_back() {
-        let with = |tops: [Option<u32>; 2]| {
-            let nodes = [(1, tops[0]), (2, tops[1])];
-            let nodes = nodes.map(|(id, top)| ClusterMember {
-                top_level: top.map(Level),
+    fn status_shows_versions_and_whether_the_way_back_is_open() {
+        let with = |builds: [Option<(&str, u32)>; 2]| {
+            let builds = [1, 2].into_iter().zip(builds);
+            let nodes = builds.clone().map(|(id, build)| ClusterMember {
+                top_level: build.map(|(_, top)| Level(top)),
                 ..node(id, true, id == 1)
             });
-            held_back(&ClusterStateResult { nodes: nodes.to_vec(), level: Level(1) }, &[])
+            let state = ClusterStateResult { nodes: nodes.collect(), level: Level(2) };
+            let versions = builds.filter_map(|(id, it)| Some((MemberId(id), it?.0.to_owned())));
+            let (since, age_ms, is_removed, machines) = Default::default();
+            let told_by = MemberId(1);
+            let told = MembersResult { state, since, told_by, age_ms, is_removed, machines };
+            status(&told, &versions.collect(), false)
         };
-        assert_eq!(with([Some(1), Some(1)]), None);
-        assert!(with([Some(2), Some(1)]).unwrap().contains("node-2 understands level 1"));
-        assert!(with([Some(2), None]).unwrap().contains("node-2 has not reported"));
-        assert!(with([Some(2), Some(3)]).unwrap().contains("node-1 understands level 2"));
+        let old = Some(("0.1.0", 2));
+        let new = Some(("0.2.0", 3));
+        for (builds, state, note) in [
+            ([old, old], "none", ""),
+            ([old, None], "unknown", ""),
+            ([old, Some(("0.1.1", 2))], "rolling", "same formats: the way back is open"),
+            ([old, new], "rolling", "the way back is open. It waits for node-1"),
+            ([new, None], "rolling", "It waits for node-2"),
+            ([new, new], "unfinished", "aspen cluster upgrade finish"),
+        ] {
+            let outcome = with(builds);
+            assert_eq!(outcome.json["upgrade"], state);
+            assert_eq!(outcome.note.is_none(), note.is_empty());
+            assert!(outcome.note.unwrap_or_default().ends_with(note), "{builds:?}");
+        }
+        let outcome = with([new, None]);
+        let lines = "MACHINE  ROLE    VERSION  ADDRESS\n\
+                     node-1   leader  0.2.0    127.0.0.1:1\n\
+                     node-2   voter   -        127.0.0.1:1";
+        assert_eq!(outcome.text.section(&outcome.json), lines);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_api::cluster::GetNodeInfo;
 use aspen_api::codec::Wire;
 use aspen_api::service::Others;
 use aspen_api::{ApiError, ErrorCode, Request};
@@ -124,6 +125,7 @@ impl ClusterAccess<'_> {
                 revision,
                 key_count: page.key_count,
                 version: page.version,
+                program_version: self.ask(GetNodeInfo {}).await?.version,
                 level,
                 requires_tokens: page.requires_tokens,
                 seal_keys,

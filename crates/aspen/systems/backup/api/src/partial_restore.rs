@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use aspen_api::KeyRange;
+use aspen_api::cluster::GetMembers;
 use aspen_api::kv::KeyValue;
 use aspen_client::Client;
 use aspen_kv::TableId;
@@ -81,6 +82,14 @@ pub async fn restore_only(
     restore: &Restore,
     wanted: Wanted,
 ) -> Result<Restored, Failure> {
+    if let Some(rows) = &restore.manifest.rows
+        && rows.level > client.send(GetMembers { asker: None }).await?.state.level.0
+    {
+        return Err(Failure::other(format!(
+            "a newer version has written the backup. Upgrade the cluster to version {}, and finish the upgrade",
+            rows.program_version
+        )));
+    }
     let mut saved =
         SortedRows { chunks: restore.rows().into_chunks().await?, cache: BTreeMap::new() };
     let id = OsRng.next_u64();

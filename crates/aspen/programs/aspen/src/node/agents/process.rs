@@ -71,6 +71,7 @@ impl Follower {
         loop {
             let applied = match self.link.sync(&self.request).await {
                 Ok(SyncReply::Removed) => return Err(RunError::AgentRemoved),
+                Ok(SyncReply::TooOld) => return Err(RunError::AgentTooOld),
                 Ok(SyncReply::Waited) => Ok(false),
                 Ok(SyncReply::Changed { hash, view }) => self.apply(hash, *view).map(|()| true),
                 Err(why) => Err(why),
@@ -251,7 +252,8 @@ fn follower(
     let stored = std::fs::read(folder.join(FILE)).ok();
     let peers = stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
     let machine = settings.location.machine.clone().unwrap_or_else(net_node::host_name);
-    let start = Some(Start { addr, machine });
+    let version = env!("CARGO_PKG_VERSION").to_owned();
+    let start = Some(Start { addr, machine, version, top_level: settings.top_level.0 });
     Follower {
         folder,
         mesh: mesh.clone(),

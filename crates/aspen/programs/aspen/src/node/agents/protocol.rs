@@ -44,11 +44,14 @@ pub(super) struct SyncRequest {
     pub(super) start: Option<Start>,
 }
 
-/// Where an agent runs.
+/// Where an agent runs, and which program.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) addr: SocketAddr,
     pub(super) machine: String,
+    pub(super) version: String,
+    /// The highest feature level that it understands.
+    pub(super) top_level: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,6 +64,8 @@ pub(super) enum SyncReply {
     },
     /// A majority of the servers knows no such agent.
     Removed,
+    /// The cluster's feature level is above that of the agent.
+    TooOld,
 }
 
 /// All that an agent knows of its cluster. It has the mesh secret, so it has no `Debug`.

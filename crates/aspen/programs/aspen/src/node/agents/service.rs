@@ -3,12 +3,16 @@
 
 use std::sync::Arc;
 
-use aspen_api::agents::{Agent, AgentList, GetAgentMetrics, ListAgents, OpenAgent, RemoveAgent};
-use aspen_api::cluster::{ClusterMember, ClusterStateResult, Done, MetricsResult, member_name};
+use aspen_api::agents::{
+    Agent, AgentList, Build, GetAgentMetrics, ListAgents, OpenAgent, RemoveAgent,
+};
+use aspen_api::cluster::{
+    ClusterMember, ClusterStateResult, Done, MAX_VERSION_BYTES, MetricsResult, member_name,
+};
 use aspen_api::kv::Consistency;
 use aspen_api::limits::{MAX_AGENTS, MAX_MACHINE_NAME_BYTES};
 use aspen_api::service::{Caller, Family, Origin, Routes, Service, Tier};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId, Revision, family, invalid};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Level, MemberId, Revision, family, invalid};
 use aspen_cluster::{ClusterNode, MemberGuard, Proposal};
 use aspen_identity::invitations::{INVITATIONS, INVITED};
 use aspen_identity::settings::SETTINGS;
@@ -83,7 +87,7 @@ impl AgentService {
         let machine = self.site.mesh.machine_of(key.node_id()).unwrap_or_default();
         let place = if machine.is_empty() { String::new() } else { format!(" on {machine}") };
         let what = format!("add the agent {node_id}{place}, invited by {inviter}");
-        let agent = Agent { node_id, addr, machine, added_ms: self.node.wall().0 };
+        let agent = Agent { node_id, addr, machine, added_ms: self.node.wall().0, build: None };
         let change = async {
             let others = super::read(&self.site.store, Consistency::Linearizable).await?;
             if others.len() >= MAX_AGENTS {
@@ -197,6 +201,9 @@ impl AgentService {
             return Ok(SyncReply::Removed);
         };
         if let Some(start) = &request.start {
+            if Level(start.top_level) < self.site.member.feature_level() {
+                return Ok(SyncReply::TooOld);
+            }
             self.note_start(key, start).await?;
         }
         let view = self.view(agent.value.node_id, Revision(request.secrets_revision)).await?;
@@ -216,14 +223,17 @@ impl AgentService {
         Ok(SyncReply::Waited)
     }
 
-    /// Stores the address and the machine of an agent, if they have changed.
+    /// Stores the address, the machine and the version of an agent, if they have changed.
     async fn note_start(&self, key: EntityId, start: &Start) -> Result<(), ApiError> {
         let row_key = &key.to_string();
         let machine = &start.machine[..start.machine.floor_char_boundary(MAX_MACHINE_NAME_BYTES)];
+        let version = &start.version[..start.version.floor_char_boundary(MAX_VERSION_BYTES)];
         let update = |txn: Txn| async move {
             let Some(old) = txn.get(&AGENTS, row_key).await? else { return Ok(()) };
             let addr = PeerAddr::direct(key, start.addr);
-            let new = Agent { addr, machine: machine.to_owned(), ..old.clone() };
+            let build =
+                Some(Build { version: version.to_owned(), top_level: Level(start.top_level) });
+            let new = Agent { addr, machine: machine.to_owned(), build, ..old.clone() };
             if new != old {
                 txn.allow_on_full_disk();
                 txn.set(&AGENTS, row_key, &new);

@@ -215,11 +215,11 @@ impl Maintenance {
             }
         };
         let done = match due {
-            Some(command) => Some(self.replica.proposer.commit(command, None).await),
-            None => self.members.step_level().await,
+            Some(command) => Some(self.replica.proposer.commit(command, None).await.map(drop)),
+            None => self.members.leave_first_level().await,
         };
         match done {
-            Some(Ok(_)) => Some(Duration::ZERO),
+            Some(Ok(())) => Some(Duration::ZERO),
             Some(Err(_)) => Some(RETRY),
             None => {
                 let due = next_ms.map(|at| Duration::from_millis(at.saturating_sub(now_ms)));

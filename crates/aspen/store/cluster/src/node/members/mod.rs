@@ -15,7 +15,7 @@ use std::time::Duration;
 use aspen_api::cluster::{ClusterMember, ClusterStateResult};
 use aspen_api::kv::{Consistency, ReadKey, WriteOperation};
 use aspen_api::{ApiError, ErrorCode, Key, KeyValueStore, Level, MemberId};
-use aspen_kv::{Command, Reply, Store};
+use aspen_kv::{Command, Store};
 use bytes::Bytes;
 use net_types::{EntityId, Instant, lock};
 use openraft::errors::{InitializeError, RaftError};
@@ -139,14 +139,21 @@ impl Members {
         }
     }
 
-    /// Steps to the level that the cluster may step to; `None` when there is none. Fails while a node
-    /// joins.
-    pub(super) async fn step_level(&self) -> Option<Result<Reply, ApiError>> {
-        let Ok(_gate) = self.level_gate.try_write() else {
-            return self.next_level().map(|_| Err(conflict("a node joins")));
-        };
-        let level = self.next_level()?;
-        Some(self.replica.proposer.commit(Command::Step { level }, None).await)
+    /// Raises the level of a new cluster, which has no older version to go back to. `None` in other clusters.
+    pub(super) async fn leave_first_level(&self) -> Option<Result<(), ApiError>> {
+        let level = self.next_level().filter(|_| self.consensus.applied.level() == Level::FIRST)?;
+        Some(self.raise_level(level).await)
+    }
+
+    pub(super) async fn raise_level(&self, level: Level) -> Result<(), ApiError> {
+        let _gate = self.level_gate.try_write().map_err(|_| conflict("a node joins. Try again"))?;
+        if self.consensus.applied.level() >= level {
+            return Ok(());
+        }
+        if self.next_level().is_none_or(|common| common < level) {
+            return Err(conflict(format!("not all members have reported feature level {level}")));
+        }
+        self.replica.proposer.commit(Command::Step { level }, None).await.map(drop)
     }
 
     /// The level that the cluster may step to.

@@ -1,8 +1,8 @@
 //! The upgrade gate: decides when the cluster's feature level may rise, and what the current level allows.
 //!
-//! Members report their highest supported level in each reply to the leader. The leader proposes the next level
-//! once every voter and learner supports it. It proposes no entry above the applied level, so every member can
-//! read every entry.
+//! Members report their highest supported level in each reply to the leader. An operator can raise the level
+//! once every voter and learner supports it. The leader proposes no entry above the applied level, so every
+//! member can read every entry.
 
 use aspen_api::{ApiError, ErrorCode, Level};
 use aspen_kv::Command;

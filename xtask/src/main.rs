@@ -12,6 +12,7 @@ mod dependencies;
 mod exceptions;
 mod excerpts;
 mod features;
+mod formats;
 mod layers;
 mod limits;
 mod links;
@@ -61,6 +62,11 @@ const STEPS: &[Step] = &[
         about: "limits say their cost, in the crate that enforces them",
         run: limits::run,
     },
+    Step {
+        name: "formats",
+        about: "released requests and rows keep their bytes",
+        run: formats::run,
+    },
     Step { name: "texts", about: "files open with a doc, and words are meant", run: texts::run },
     Step { name: "style", about: "one `let` for each value, `if` for a `bool`", run: style::run },
     Step { name: "links", about: "links of the documents resolve", run: links::run },
@@ -90,6 +96,7 @@ fn main() -> ExitCode {
         ["test", words @ ..] => suites::run::main(&repo::root(), words),
         ["package", words @ ..] => package::run(&repo::root(), words),
         ["fix"] => commands::fix(&repo::root()),
+        ["record-formats"] => Repo::load(&repo::root()).and_then(|repo| formats::record(&repo)),
         ["limits"] => Repo::load(&repo::root())
             .and_then(|repo| limits::list(&repo))
             .map(|list| println!("{list}")),
@@ -110,6 +117,7 @@ fn usage() -> String {
          cargo xtask test --help         run suites of tests\n       \
          cargo xtask fix                 format, and apply what clippy suggests\n       \
          cargo xtask limits              print all limits\n       \
+         cargo xtask record-formats      list the formats of a release\n       \
          cargo xtask package --help      build packages for users\n\nsteps:\n",
     );
     for step in STEPS {

@@ -31,6 +31,14 @@ prepare() {
     grep -q '"cold":' "$SCRATCH/shown"
 }
 
+# The server has a new port when a recorded drill continues.
+resume() {
+    [ -e resumed ] || { rm -f server.log && start_server && touch resumed; }
+    port=$(sed -n 's/.*listening: s3=.*://p' server.log | grep .)
+    sed -i "/^AWS_ENDPOINT_URL/s/[0-9]*$/$port/" credentials
+    aspen secret put cold/s3 $(cat credentials)
+}
+
 write() { bulk | aspen blob put - --name "cold/$SAMPLE"; }
 
 check() {

@@ -2,7 +2,7 @@
 
 use tempfile::TempDir;
 
-use super::cluster::{Cluster, NODES};
+use super::cluster::{Cluster, NODES, Shells};
 use super::harness::Drill;
 
 /// The five share one of three zones. Copies on five machines of all zones could be a log's majority.
@@ -10,7 +10,8 @@ use super::harness::Drill;
 #[ignore = "cargo xtask test thirty"]
 fn five_of_27_agents_and_the_leader_are_killed() {
     let folder = TempDir::new().unwrap();
-    let mut drill = Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags));
+    let mut drill =
+        Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags, Shells::default()));
     let agents = 4..=30;
     for id in agents.clone() {
         drill.cluster.add_agent(id, id % 3);

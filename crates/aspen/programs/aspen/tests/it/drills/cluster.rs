@@ -19,6 +19,8 @@ pub(super) const NODES: [u64; 3] = [1, 2, 3];
 /// The files of a cluster from `init` that its clients need.
 const GUEST_TICKET: &str = "guest.ticket";
 const AUTHORITY: &str = "ca.pem";
+/// Marks such a cluster from its start.
+const FOUNDED: &str = "founded";
 
 /// Commands that a shell runs before it starts a program, such as those that give it a fake clock.
 #[derive(Default)]
@@ -43,9 +45,14 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    /// A cluster in `folder` of which no node runs.
+    pub(super) fn stopped(folder: &Path, flags: Vec<String>, shells: Shells) -> Self {
+        Self { folder: folder.to_owned(), flags, shells, running: Mutex::default() }
+    }
+
     /// Starts the voters [`NODES`]. Each has its data in `folder`, under its number.
     pub(super) fn form(folder: &Path, flags: Vec<String>, shells: Shells) -> Self {
-        let cluster = Self { folder: folder.to_owned(), flags, shells, running: Mutex::default() };
+        let cluster = Self::stopped(folder, flags, shells);
         let root = folder.join("root.token");
         cluster.start_with(1, &["--output-root-token", root.to_str().unwrap()]);
         cluster.add_learner(2);
@@ -59,31 +66,42 @@ impl Cluster {
     }
 
     /// The same with `init` and `join`. All ports have TLS, and all clients are guests.
-    pub(super) fn init(folder: &Path, flags: Vec<String>) -> Self {
-        let (shells, running) = Default::default();
-        let cluster = Self { folder: folder.to_owned(), flags, shells, running };
-        cluster.set_up(
-            1,
-            &["init", "--output-root-token", folder.join("root.token").to_str().unwrap()],
+    pub(super) fn init(folder: &Path, flags: Vec<String>, shells: Shells) -> Self {
+        let cluster = Self::stopped(folder, flags, shells);
+        cluster.found(NODES, &[]);
+        cluster
+    }
+
+    /// Runs `init` with more flags on the first node, and `join` on the others.
+    pub(super) fn found(&self, [first, others @ ..]: [u64; 3], more: &[&str]) {
+        let root = self.folder.join("root.token");
+        // Clients reach a restored cluster as members, until they have a new login.
+        for file in [&root, &self.folder.join(GUEST_TICKET)] {
+            let _ = fs::remove_file(file);
+        }
+        fs::write(self.folder.join(FOUNDED), "").unwrap();
+        self.set_up(
+            first,
+            &[&["init", "--output-root-token", root.to_str().unwrap()], more].concat(),
         );
-        for id in [2, 3] {
-            cluster.set_up(
+        for id in others {
+            self.set_up(
                 id,
-                &["join", cluster.admin("cluster invite")["invitation"].as_str().unwrap()],
+                &["join", self.admin("cluster invite")["invitation"].as_str().unwrap()],
             );
         }
         retry("three voters", || {
-            let status = cluster.admin("cluster status");
+            let status = self.admin("cluster status");
             let voters =
                 status["items"].as_array().unwrap().iter().filter(|it| it["is_voter"] == true);
             (voters.count() == NODES.len()).then_some(()).ok_or_else(|| status.to_string())
         });
-        let authority = cluster.admin("cluster authority");
-        fs::write(folder.join(AUTHORITY), authority["certificate"].as_str().unwrap()).unwrap();
-        let login = cluster.admin("token renew admin --login");
+        let authority = self.admin("cluster authority");
+        fs::write(self.folder.join(AUTHORITY), authority["certificate"].as_str().unwrap()).unwrap();
+        let login = self.admin("token renew admin --login");
         let ticket = aspen_client::ticket_from(login["login"].as_str().unwrap()).unwrap();
-        net_crypto::write_private(&folder.join(GUEST_TICKET), ticket.to_text().expose()).unwrap();
-        cluster
+        net_crypto::write_private(&self.folder.join(GUEST_TICKET), ticket.to_text().expose())
+            .unwrap();
     }
 
     fn set_up(&self, id: u64, words: &[&str]) {
@@ -135,7 +153,7 @@ impl Cluster {
         flags.extend(["--seal-key-file", seal_key.to_str().unwrap(), "--machine", &number]);
         // So most drills meet plain and encrypted folders. After `init`, all members encrypt.
         let disk_key = self.data(id).with_extension("disk-key");
-        if id % 2 == 1 || self.data(1).join("node.toml").exists() {
+        if id % 2 == 1 || self.folder.join(FOUNDED).exists() {
             flags.extend(["--disk-key-file", disk_key.to_str().unwrap()]);
         }
         flags.into_iter().map(str::to_owned).chain(self.flags.iter().cloned()).collect()
@@ -159,9 +177,19 @@ impl Cluster {
         self.start_with(id, &[]);
     }
 
+    /// Stops a node as systemd does.
+    pub(super) fn stop(&self, id: u64) {
+        let running = self.running().remove(&id).unwrap();
+        assert!(running.node.stop().0.success());
+    }
+
     pub(super) fn kill(&self, id: u64) {
         let running = self.running().remove(&id).unwrap();
         running.node.kill();
+    }
+
+    pub(super) fn kill_all(&self) {
+        self.running().clear();
     }
 
     pub(super) fn suspend(&self, id: u64) {

@@ -12,7 +12,8 @@ use crate::full_disk::SmallDisk;
 #[test]
 fn the_leader_is_killed_during_one_round() {
     let folder = TempDir::new().unwrap();
-    let drill = Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags));
+    let drill =
+        Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags, Shells::default()));
     drill.write_all();
     let leader = drill.cluster.leader();
     std::thread::scope(|scope| {

@@ -45,7 +45,31 @@ pub(super) struct Writer {
     last_error: Mutex<String>,
 }
 
+/// The file with the token of a probe, the number of its rounds, and the acknowledged ones with their receipts.
+const SAVED: &str = "rounds.json";
+type Saved = (String, usize, Vec<(usize, String)>);
+
 impl Writer {
+    fn new(probe: Probe, folder: &TempDir, cluster: &Cluster) -> Self {
+        let folder = folder.path().join("probes").join(&probe.name);
+        std::fs::create_dir_all(&folder).unwrap();
+        let (token, started, rounds): Saved = match std::fs::read(folder.join(SAVED)) {
+            Ok(saved) => serde_json::from_slice(&saved).unwrap(),
+            Err(_) if probe.rights.is_empty() => Saved::default(),
+            Err(_) => (cluster.token(&probe.name, &probe.rights), 0, Vec::new()),
+        };
+        let rounds = rounds.into_iter().map(|(number, receipt)| Round { number, receipt });
+        let acknowledged = Mutex::new(rounds.collect());
+        Self {
+            probe,
+            token,
+            folder,
+            started: started.into(),
+            acknowledged,
+            last_error: Mutex::default(),
+        }
+    }
+
     pub(super) fn acknowledged(&self) -> Vec<Round> {
         self.acknowledged.lock().unwrap().clone()
     }
@@ -81,12 +105,21 @@ pub(super) struct Drill {
 }
 
 /// Ends the writers, also when the drill fails.
-struct StopOnDrop<'a>(&'a AtomicBool);
+pub(super) struct StopOnDrop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, SeqCst);
     }
+}
+
+fn take_turn() -> MutexGuard<'static, ()> {
+    static EXCLUSIVE: Mutex<()> = Mutex::new(());
+    EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn flags(probes: &[Probe]) -> Vec<String> {
+    probes.iter().flat_map(|probe| probe.flags.clone()).collect()
 }
 
 impl Drill {
@@ -97,35 +130,52 @@ impl Drill {
 
     /// The same for a cluster that `form` starts with the flags of the probes.
     pub(super) fn start_on(folder: &TempDir, form: impl FnOnce(Vec<String>) -> Cluster) -> Self {
-        static EXCLUSIVE: Mutex<()> = Mutex::new(());
-        let guard = EXCLUSIVE.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = take_turn();
         let probes = Probe::chosen();
-        let flags = probes.iter().flat_map(|probe| probe.flags.clone()).collect();
-        let cluster = form(flags);
-        let writer = |probe: Probe| {
-            let folder = folder.path().join("probes").join(&probe.name);
-            std::fs::create_dir_all(&folder).unwrap();
-            let token = match probe.rights.as_slice() {
-                [] => String::new(),
-                rights => cluster.token(&probe.name, rights),
-            };
-            let (started, acknowledged, last_error) = Default::default();
-            Writer { probe, token, folder, started, acknowledged, last_error }
-        };
-        let writers = probes.into_iter().map(writer).collect();
+        let cluster = form(flags(&probes));
+        let writers =
+            probes.into_iter().map(|probe| Writer::new(probe, folder, &cluster)).collect();
         let drill = Self { cluster, writers, _guard: guard };
-        drill.for_each(|writer| drill.prepare(writer));
+        drill.for_each(|writer| drill.prepare(writer, "prepare"));
         drill
     }
 
-    fn prepare(&self, writer: &Writer) {
+    /// Continues a drill after [`Self::save_rounds`]. `start` fills the folder, and starts nodes on it. A probe
+    /// that did not exist then is prepared now.
+    pub(super) fn resume(
+        folder: impl FnOnce() -> TempDir,
+        start: impl FnOnce(&TempDir, Vec<String>) -> Cluster,
+    ) -> (TempDir, Self) {
+        let guard = take_turn();
+        let folder = folder();
+        let probes = Probe::chosen();
+        let cluster = start(&folder, flags(&probes));
+        let writers =
+            probes.into_iter().map(|probe| Writer::new(probe, &folder, &cluster)).collect();
+        let drill = Self { cluster, writers, _guard: guard };
+        drill.for_each(|writer| {
+            drill.prepare(writer, if writer.started() == 0 { "prepare" } else { "resume" });
+        });
+        (folder, drill)
+    }
+
+    /// Stores the token and the rounds of each probe in its folder.
+    pub(super) fn save_rounds(&self) {
+        for writer in &self.writers {
+            let rounds = writer.acknowledged().into_iter().map(|it| (it.number, it.receipt));
+            let saved: Saved = (writer.token.clone(), writer.started(), rounds.collect());
+            std::fs::write(writer.folder.join(SAVED), serde_json::to_vec(&saved).unwrap()).unwrap();
+        }
+    }
+
+    fn prepare(&self, writer: &Writer, function: &str) {
         if let Some(plugin) = &writer.probe.plugin {
             std::fs::copy(module(plugin), writer.folder.join("plugin.wasm")).unwrap();
         }
-        if writer.probe.has("prepare") {
+        if writer.probe.has(function) {
             let root = self.cluster.root_token();
-            retry(&format!("{}: prepare", writer.probe.name), || {
-                let ran = self.call(writer, "prepare", &root, &Round::default()).finish();
+            retry(&format!("{}: {function}", writer.probe.name), || {
+                let ran = self.call(writer, function, &root, &Round::default()).finish();
                 if ran.code == 0 { Ok(()) } else { Err(failure(&ran)) }
             });
         }

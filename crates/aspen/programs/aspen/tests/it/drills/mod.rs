@@ -13,8 +13,10 @@ mod keys;
 mod members;
 mod probe;
 mod proof;
+mod releases;
 mod revocation;
 mod theft;
+mod upgrade;
 
 use std::time::{Duration, Instant};
 

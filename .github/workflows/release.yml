@@ -7,7 +7,7 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
+  contents: read
 
 jobs:
   test:
@@ -36,7 +36,7 @@ jobs:
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update
-          sudo apt-get install -y debian-archive-keyring debootstrap golang-go lintian python3-venv skopeo
+          sudo apt-get install -y debian-archive-keyring debootstrap golang-go lintian python3-venv skopeo unzip
       - name: Install the newest stable Rust
         run: rustup update stable --no-self-update
       - name: Build
@@ -53,9 +53,34 @@ jobs:
       - name: Unpack each package, and run its first example
         if: runner.os == 'macOS'
         run: packaging/test-macos
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ matrix.machine }}
+          # Each platform makes the same list, and checksums of only its own files.
+          path: |
+            dist
+            !dist/SHA256SUMS
+  publish:
+    needs: [test, packages]
+    if: ${{ !cancelled() && needs.test.result == 'success' }}
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: packages-*
+          path: platforms
+      # One after the other, since all platforms have a THIRD-PARTY.txt. It fails if no platform has packages.
+      - name: Collect the packages, and write their checksums
+        run: |
+          mkdir dist
+          find platforms -type f -print0 | xargs -0 -n 1 cp -t dist
+          packaging/checksums
       - name: Attach the packages to the release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1 || gh release create "$GITHUB_REF_NAME" --generate-notes || true
+          gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1 || gh release create "$GITHUB_REF_NAME" --generate-notes
           gh release upload "$GITHUB_REF_NAME" dist/* --clobber

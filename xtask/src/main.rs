@@ -14,6 +14,7 @@ mod excerpts;
 mod features;
 mod formats;
 mod layers;
+mod licenses;
 mod limits;
 mod links;
 mod manifests;

@@ -1,8 +1,9 @@
 //! `cargo xtask package`: builds what users install, with the scripts in `packaging/`.
 
 use std::path::Path;
+use std::{env, fs};
 
-use crate::commands;
+use crate::{commands, licenses};
 
 /// A package and its script.
 struct Package {
@@ -48,7 +49,8 @@ struct Request<'a> {
 fn usage() -> String {
     let mut text = String::from(
         "usage: cargo xtask package [--profile PROFILE] [PACKAGE ..]\n\n\
-         Builds packages into dist/: all of them, or those that you name.\n\n",
+         Builds packages into dist/: all of them, or those that you name. Also writes SHA256SUMS, and the \
+         licences of\nother authors' code to THIRD-PARTY.txt.\n\n",
     );
     for package in packages() {
         text.push_str(&format!("  {:<10} {}\n", package.name, package.about));
@@ -91,13 +93,20 @@ pub(crate) fn run(root: &Path, words: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     let request = parse(words)?;
-    for name in request.names {
+    // The scripts copy this list into the packages.
+    let list = licenses::list(root)?;
+    let dist = root.join(env::var_os("DIST").unwrap_or_else(|| "dist".into()));
+    fs::create_dir_all(&dist)
+        .and_then(|()| fs::write(dist.join("THIRD-PARTY.txt"), list))
+        .map_err(|error| format!("cannot write to {}: {error}", dist.display()))?;
+    println!("dist/THIRD-PARTY.txt");
+    for name in request.names.into_iter().chain(["checksums"]) {
         let mut command = commands::command(root.join("packaging").join(name));
         command.env("PROFILE", request.profile).current_dir(root);
         let status =
             command.status().map_err(|error| format!("cannot run packaging/{name}: {error}"))?;
         if !status.success() {
-            return Err(format!("the package {name} was not built; the messages above say why"));
+            return Err(format!("packaging/{name} failed; the messages above say why"));
         }
     }
     Ok(())

@@ -48,6 +48,15 @@ fuzz_target!(|input: &[u8]| {
     aspen_table::requests::each_request(&mut check);
     aspen_hooks::each_request(&mut check);
     aspen_ci::requests::each_request(&mut check);
+    aspen_auth::s3::each_request(&mut check);
+    aspen_blobs::each_request(&mut check);
+    aspen_documents_server::each_request(&mut check);
+    aspen_logs::each_request(&mut check);
+    aspen_mesh_secret::each_request(&mut check);
+    aspen_plugin_api::requests::each_request(&mut check);
+    aspen_proxy::each_request(&mut check);
+    aspen_roster::each_request(&mut check);
+    aspen_sql::each_request(&mut check);
 });
 
 fn check<R: Request>(frame: Option<&RequestFrame>, bytes: &Bytes) {

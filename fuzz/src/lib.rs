@@ -1,6 +1,11 @@
-//! What the fuzz targets share: cutting an input into choices, and a finished handshake.
+//! What the fuzz targets share: cutting an input into choices, a finished handshake, and HTTP requests.
 
+use std::sync::LazyLock;
+
+use axum::http::Request;
+use bytes::Bytes;
 use net_crypto::{EntityKeypair, Established, Initiator, MeshSecret, Responder};
+use tokio::runtime::{Builder, Runtime};
 
 /// An input read from its front; at its end every choice is 0.
 pub struct Choices<'a>(&'a [u8]);
@@ -60,4 +65,36 @@ pub fn established() -> (Established, Established) {
     let (answered, response) = responder.finish(b"").expect("a short payload");
     let (dialled, _) = initiator.finish(&response).expect("a genuine Response");
     (dialled, answered)
+}
+
+/// Runs a parser that reads from a stream.
+pub fn block_on(parser: impl Future<Output = ()>) {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+        Builder::new_current_thread().enable_time().build().expect("a runtime needs no thread")
+    });
+    RUNTIME.block_on(parser);
+}
+
+/// An HTTP request whose headers and parameters have some of these names, which the fuzzer would not guess.
+/// `None` if the HTTP library would reject the request.
+pub fn request(input: &[u8], names: &[&str]) -> Option<Request<Bytes>> {
+    fn text(choices: &mut Choices<'_>) -> String {
+        let count = usize::from(choices.byte());
+        String::from_utf8_lossy(choices.bytes(count)).into_owned()
+    }
+    let mut choices = Choices::new(input);
+    let method = ["GET", "PUT", "LIST", "DELETE"][usize::from(choices.byte() % 4)];
+    let mut request = Request::builder().method(method);
+    let mut uri = format!("/{}?", text(&mut choices));
+    for _ in 0..choices.byte() % 12 {
+        let choice = choices.byte();
+        let name = names[usize::from(choice & 0x7f) % names.len()];
+        let value = text(&mut choices);
+        if choice < 0x80 {
+            request = request.header(name, value);
+        } else {
+            uri.push_str(&format!("{name}={value}&"));
+        }
+    }
+    request.uri(uri).body(Bytes::copy_from_slice(choices.bytes(usize::MAX))).ok()
 }

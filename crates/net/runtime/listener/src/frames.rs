@@ -62,6 +62,16 @@ impl Frames {
     }
 }
 
+/// Follows bytes as frames of HTTP/2, for fuzzing. Their charge must not depend on how they are cut.
+pub fn decode_anything(bytes: &[u8]) {
+    let stream = [PREFACE, bytes].concat();
+    let charge = |piece_bytes: usize| {
+        let mut frames = Frames::START;
+        stream.chunks(piece_bytes).map(|piece| frames.charge(piece)).sum::<usize>()
+    };
+    assert_eq!(charge(5), charge(stream.len()));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,6 +36,7 @@ pub use acceptor::{Acceptor, Encrypt, Encrypted, Handshake, ListenerConfig, List
 pub use body::{BodyPermit, TooManyBodies, has_large_body};
 pub use client::Client;
 pub use connection::{Connection, Stream};
+pub use frames::decode_anything;
 pub use hosts::{Foreign, Hosts};
 pub use http::{http_settings, serve_http, serve_requests};
 pub use listeners::{Listener, Listeners, OpenError};

@@ -16,4 +16,5 @@ mod udp;
 mod undo;
 
 pub use forward::{InvalidResolver, Resolvers};
+pub use packet::decode_anything;
 pub use part::{Settings, part};

@@ -273,6 +273,13 @@ pub(crate) fn records(found: &Found, asked: Option<&Name>) -> Vec<Record> {
     values.map(|value| Record::from_rdata(name.clone(), found.ttl_seconds, value)).collect()
 }
 
+/// Reads a query and writes an empty answer, for fuzzing: no input may panic.
+pub fn decode_anything(packet: &[u8]) {
+    let Ok(question) = Question::read(packet) else { return };
+    let _ = (question.name(), question.wanted());
+    let _ = question.write(Reply::default(), question.max_udp_bytes());
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

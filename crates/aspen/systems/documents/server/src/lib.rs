@@ -36,6 +36,7 @@ use clap::{Args, value_parser};
 use crate::library::Library;
 use crate::limits::{DEFAULT_CACHE_MIB, DEFAULT_DOCUMENT_MIB, DEFAULT_SYNC_MIB};
 pub use crate::members::*;
+pub use crate::socket::decode_anything;
 
 /// How much memory documents may use.
 #[derive(Clone, Debug, Args)]

@@ -294,3 +294,15 @@ impl Peer {
         self.out.send(Frame::Binary { bytes, _charge: charge }).await.map_err(try_again)
     }
 }
+
+/// Parses bytes as each layer of what an editor sends, for fuzzing: no input may panic.
+pub async fn decode_anything(bytes: &[u8]) {
+    // The memory of a document. It is small, so that inflating takes little time.
+    const LIMIT: u64 = 16 << 20;
+    let _ = (Incoming::decode(bytes), Incoming::oversized(bytes));
+    let _ = messages::SyncMessage::decode(bytes, LIMIT);
+    let _ = crate::measure::measure(&Bytes::copy_from_slice(bytes), LIMIT);
+    let memory = net_task::FairSemaphore::new("memory", LIMIT, net_types::QuotaRule::Half);
+    let mut frames = FrameReader { input: bytes, out: mpsc::channel(1).0 };
+    let _ = frames.message(&mut memory.empty(None)).await;
+}

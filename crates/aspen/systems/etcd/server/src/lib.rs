@@ -30,3 +30,4 @@ mod wire;
 
 pub use listener::EtcdListener;
 pub use part::{Settings, part};
+pub use wire::decode_anything;

@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::limits::{
     ETCD_MESSAGE_TIMEOUT, MAX_ETCD_MESSAGE_BYTES, MAX_ETCD_PARTS, MAX_ETCD_UNAUTHENTICATED_BYTES,
 };
+use crate::proto::{RangeRequest, TxnRequest, WatchRequest};
 use crate::session::Session;
 use crate::status::{Code, Status};
 use crate::upload::Upload;
@@ -264,6 +265,26 @@ impl<M: Message> Messages<M> {
             None if self.format == Format::Json => Ok(M::default()),
             None => Err(Status::new(Code::Internal, "the request has no message")),
         }
+    }
+}
+
+/// Parses what a client may send, for fuzzing: no input may panic.
+pub fn decode_anything(bytes: &[u8]) {
+    fn decode<M: Message>(bytes: &[u8]) -> Option<M> {
+        M::decode(bytes).ok().or_else(|| serde_json::from_slice(bytes).ok())
+    }
+    let _ = frame_len(bytes, MAX_ETCD_MESSAGE_BYTES);
+    // The end of a JSON value must not depend on how the value is cut.
+    let mut scan = Scan::default();
+    let in_halves = match scan.end(&bytes[..bytes.len() / 2]) {
+        Ok(None) => scan.end(bytes),
+        early => early,
+    };
+    assert_eq!(in_halves.ok(), Scan::default().end(bytes).ok());
+    let _ = crate::kv::count(bytes);
+    let _ = (decode::<RangeRequest>(bytes), decode::<WatchRequest>(bytes));
+    if let Some(transaction) = decode::<TxnRequest>(bytes) {
+        let _ = crate::kv::check_transaction(&transaction);
     }
 }
 

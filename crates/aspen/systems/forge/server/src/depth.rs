@@ -112,7 +112,7 @@ async fn read_tree(output: &mut (impl AsyncBufRead + Unpin), tree: &mut Vec<u8>)
 }
 
 /// The folders among the entries of a tree, each of which is `MODE NAME\0ID`.
-fn folders(mut tree: &[u8]) -> impl Iterator<Item = Oid> {
+pub(crate) fn folders(mut tree: &[u8]) -> impl Iterator<Item = Oid> {
     let entries = std::iter::from_fn(move || {
         let (start, rest) = tree.split_at(tree.iter().position(|byte| *byte == 0)? + 1);
         let (id, rest) = rest.split_first_chunk()?;

@@ -65,7 +65,9 @@ pub use events::{Cause, EVENTS, Event, PIPELINE_FILE};
 pub use git::{Git, GitCall, GitOutput};
 pub use http::PasswordRefusal;
 pub use person::Person;
+pub use pijul::decode_change;
 pub use preview::Preview;
+pub use receive::decode_push;
 pub use rows::{REMOVED, REPOS};
 
 use crate::edit::Edit;

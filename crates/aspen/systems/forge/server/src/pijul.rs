@@ -192,6 +192,12 @@ impl Channel {
     }
 }
 
+/// Checks a file as a Pijul change, for fuzzing: no input may panic.
+pub fn decode_change(file: &std::fs::File) {
+    let deadline = Instant::now() + crate::limits::PIJUL_CHECK_TIME;
+    let _ = outline::Outline::read(file, deadline).and_then(|it| it.check(file, deadline));
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -216,6 +216,18 @@ fn keep_alive(report: JoinHandle<Bytes>, has_bands: bool) -> impl Stream<Item = 
     })
 }
 
+/// Parses bytes as the start of a push, as a tree and as a tag. For fuzzing: no input may panic.
+pub async fn decode_push(bytes: &[u8]) {
+    let _ = crate::depth::folders(bytes).count();
+    let _ = crate::tags::next_name(&mut &bytes[..]);
+    // In pieces, so that packets are cut at all positions.
+    let pieces = bytes.chunks(7).map(|piece| ApiResult::Ok(Bytes::copy_from_slice(piece)));
+    let mut reader = Reader::new(stream::iter(pieces));
+    let Ok(head) = Head::read(&mut reader).await else { return };
+    let repo: RepoName = "team/repo".parse().expect("the name is valid");
+    let _ = crate::options::Options::read(&repo, &head.commands, &head.options);
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -18,7 +18,7 @@ pub(crate) async fn inner_names(git: &Git, tags: &[Oid]) -> ApiResult<BTreeMap<O
 }
 
 /// Takes a line with a size, a tag object of that size, and a line break.
-fn next_name(rest: &mut &[u8]) -> Option<String> {
+pub(crate) fn next_name(rest: &mut &[u8]) -> Option<String> {
     let mut parts = rest.splitn(2, |byte| *byte == b'\n');
     let size = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
     let (object, after) = parts.next()?.split_at_checked(size)?;

@@ -31,6 +31,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::get;
 
+pub use crate::markdown::render_anything;
 use crate::visit::{Pages, Visit, not_found};
 
 /// The pages at `/repos`. Callers who may clone without a token may also read them without a login.

@@ -271,6 +271,13 @@ impl fmt::Write for Bounded {
     }
 }
 
+/// The HTML of a text as a file and as a comment, for fuzzing.
+pub fn render_anything(text: &str) -> [String; 2] {
+    let links = Links::of(&"team/repo".parse().expect("the name is valid"));
+    [Style::Document, Style::Comment]
+        .map(|style| Markdown::new(&links, "main", b"docs", style).render(text).0)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -36,6 +36,7 @@ mod session;
 mod websocket;
 
 pub use part::{Settings, part};
+pub use websocket::decode_frames;
 
 /// Parses what a client may send, for fuzzing: no input may panic.
 pub fn decode_anything(mut bytes: &[u8]) {

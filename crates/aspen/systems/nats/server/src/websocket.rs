@@ -146,3 +146,8 @@ async fn pack(
         }
     }
 }
+
+/// Parses the frames of a client's WebSocket, for fuzzing: no input may panic.
+pub async fn decode_frames(bytes: &[u8]) {
+    let _ = unpack(bytes, &mut tokio::io::sink(), mpsc::channel(1).0).await;
+}

@@ -116,6 +116,11 @@ fn parse(head: &str) -> Option<ProxyRequest> {
     (!host.is_empty()).then_some(ProxyRequest { target, head: Some(head) })
 }
 
+/// Parses the head of a request to the proxy, for fuzzing: no input may panic.
+pub fn decode_anything(head: &str) {
+    let _ = parse(head);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,6 +17,7 @@ use aspen_api::{Kind, Needs, family, record, request};
 use crate::limits::MAX_TARGET_BYTES;
 
 pub use forward::{ForwardError, Forwarder};
+pub use http::decode_anything;
 pub use tunnel::carry;
 
 /// The service of the mesh by which connections are carried.

@@ -44,4 +44,5 @@ mod uploads;
 mod versions;
 
 pub use buckets::{Buckets, Contents, Listed};
+pub use middleware::decode_anything;
 pub use part::{Settings, part};

@@ -188,7 +188,7 @@ fn check(headers: &HeaderMap) -> S3Result<()> {
 }
 
 /// Adds the headers that a presigned URL has as parameters.
-fn take_presigned(request: &mut Request<Incoming>) {
+fn take_presigned<B>(request: &mut Request<B>) {
     let options = Options::new(request.uri(), request.headers());
     let header = |(name, value): (Cow<'_, str>, &str)| {
         Some((HeaderName::try_from(&*name).ok()?, HeaderValue::from_str(value).ok()?))
@@ -216,6 +216,18 @@ fn one_document(body: Body) -> Body {
         Ok(data) => Frame::data(rest(data)),
         Err(frame) => frame,
     }))
+}
+
+/// Parses a request as before the check of its signature, and its body as a policy. For fuzzing: no input may
+/// panic.
+pub fn decode_anything(mut request: Request<Bytes>) {
+    let _ = crate::policy::Policy::parse("b", &String::from_utf8_lossy(request.body()));
+    let _ = Names::new(&[]).ok().and_then(|names| names.target(&request));
+    take_presigned(&mut request);
+    let _ = Options::new(request.uri(), request.headers()).check_signed();
+    let _ = signatures::check_dates(&request, Now { wall: 0, latest: 0 });
+    signatures::move_into_headers(&mut request);
+    let _ = check(request.headers());
 }
 
 #[cfg(test)]

@@ -56,3 +56,9 @@ use crate::transit::TransitEngine;
 fn engines() -> [Box<dyn Engine>; 3] {
     [Box::new(KvEngine), Box::new(TransitEngine), Box::new(PkiEngine)]
 }
+
+/// Parses a text as a policy, a time and a request of ACME. For fuzzing: no input may panic.
+pub fn decode_anything(text: &str) {
+    let _ = (policy::parse(text), parse_seconds(text));
+    pki::decode_acme(text);
+}

@@ -30,6 +30,7 @@ mod urls;
 mod usage;
 mod validity;
 
+pub(crate) use self::acme::decode_acme;
 pub(crate) use self::validity::set_times;
 
 use aspen_api::service::BoxFuture;

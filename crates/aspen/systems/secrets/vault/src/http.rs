@@ -224,6 +224,13 @@ fn error(status: StatusCode, text: &str) -> Response {
     (status, [(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
+/// Converts a request to a call, for fuzzing: no input may panic.
+pub fn decode_anything(request: &axum::http::Request<Bytes>) {
+    let path = request.uri().path().to_owned();
+    let query = request.uri().query().unwrap_or_default();
+    let _ = call(path, query, request.method(), request.headers(), request.body());
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

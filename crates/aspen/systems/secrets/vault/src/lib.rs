@@ -15,6 +15,8 @@ use axum::Router;
 use clap::Args;
 use net_listener::{Acceptor, Listener, Stop, serve_http};
 
+pub use crate::http::decode_anything;
+
 /// Where a node keeps the seal key, and where it serves Vault's clients.
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]

@@ -16,4 +16,5 @@ mod snapshot;
 mod tables;
 mod view;
 
+pub use listener::decode_anything;
 pub use service::{Settings, part};

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 
 use crate::limits::{IDLE_TIME, LOGIN_TIME};
 use crate::service::Sql;
+pub use login::decode_anything;
 use login::{StartTls, ask_password, read_startup, refuse};
 
 /// Bytes of each buffer between an engine and its client.

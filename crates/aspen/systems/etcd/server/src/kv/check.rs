@@ -46,7 +46,7 @@ pub(crate) fn count(transaction: &[u8]) -> Result<(), Status> {
 }
 
 /// Rejects an invalid transaction.
-pub(super) fn check(request: &TxnRequest) -> Result<(), Status> {
+pub(crate) fn check(request: &TxnRequest) -> Result<(), Status> {
     let mut left = MAX_ETCD_ALL_OPERATIONS;
     check_within(request, MAX_ETCD_OPERATIONS, &mut left)?;
     writes_of(&request.success)?;

@@ -17,7 +17,7 @@ use crate::proto::{Answered, CompactionRequest};
 use crate::session::{Session, revision};
 use crate::status::Status;
 
-pub(crate) use check::count;
+pub(crate) use check::{check as check_transaction, count};
 pub(crate) use commit::{delete_range, put};
 pub(crate) use item::{key_value, previous};
 pub(crate) use range::{answer_range, range};

@@ -18,6 +18,7 @@ mod response;
 
 pub(super) use self::account::{ACCOUNTS, NEWCOMERS};
 pub(super) use self::config::{CONFIGS, configure, show};
+pub(crate) use self::jws::decode_anything as decode_acme;
 pub(super) use self::nonce::NONCES;
 pub(super) use self::order::ORDERS;
 

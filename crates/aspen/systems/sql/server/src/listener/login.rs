@@ -124,6 +124,14 @@ pub(super) async fn refuse<T>(
     Err(io::Error::other(error.clone()))
 }
 
+/// Parses what a client may send before its login, for fuzzing: no input may panic.
+pub async fn decode_anything(bytes: &[u8]) {
+    let mut stream = tokio::io::join(bytes, tokio::io::sink());
+    if read_startup(&mut stream, &Cancels::default()).await.is_ok() {
+        let _ = ask_password(&mut stream).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -134,3 +134,15 @@ impl Jws {
             .map_err(|_| Problem::malformed("the signature of the request is invalid"))
     }
 }
+
+/// Parses a text as a request of ACME, and as the key in such a request. For fuzzing: no input may panic.
+pub(crate) fn decode_anything(text: &str) {
+    let header = BASE64URL_NOPAD.encode(format!(r#"{{"url":"u","jwk":{text}}}"#).as_bytes());
+    let with_key = format!(r#"{{"protected":"{header}","signature":"AA"}}"#);
+    for body in [text, with_key.as_str()] {
+        let Ok(given) = crate::CallArguments::parse("acme", body, usize::MAX) else { continue };
+        if let Ok(request) = Jws::read(given.arguments(), "u") {
+            let _ = (request.own_key(), request.account_id());
+        }
+    }
+}

@@ -96,6 +96,10 @@ def main(folder):
         target(page).write_text(text)
     shutil.copy(Path(os.environ["SITE_TOOLS"], "node_modules/mermaid/dist/mermaid.min.js"), target(MERMAID))
     shutil.copytree(ROOT / "sdk/python/python", folder / "python")
+    # Docstrings are reStructuredText, but the site reads them as Markdown, which would show roles and `::`.
+    for module in (folder / "python").rglob("*.py*"):
+        if module.suffix != ".pyc":
+            module.write_text(re.sub(r":(?:attr|class|func|meth):(?=`)|(?<=\w:):$", "", module.read_text(), flags=re.M))
     settings = (ROOT / "site/mkdocs.yml").read_text()
     (folder / "mkdocs.yml").write_text(f"{settings}\nrepo_url: {REPOSITORY}\nnav: {navigation(references)}\n")
 

@@ -1,8 +1,10 @@
 """The reference pages. Commands, settings and metrics come from the program, and the SDKs' pages from their source."""
 
+import contextlib
 import html
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -27,7 +29,8 @@ def help_of(*words):
 def subcommands(text):
     """The commands that a help lists. They come before its options."""
     lists = text.partition("\nOptions:\n")[0]
-    return [name for name in re.findall(r"^  ([a-z][\w-]*)  ", lists, re.M) if name != "help"]
+    # A long name has only one space before its summary.
+    return [name for name in re.findall(r"^  ([a-z][\w-]*)(?:  | [A-Z])", lists, re.M) if name != "help"]
 
 
 def describe(words):
@@ -72,24 +75,45 @@ def settings():
     )
 
 
+# A metric with a label appears only with its first row. Each of these commands causes such a metric.
+FIRST_USES = {
+    "aspen_jobs_pending": "job submit resize",
+    "aspen_hook_waiting": "hook create deploy --on kv:app/* --job resize",
+    "net_logs": "log append clicks a",
+    "aspen_backup_last_success_timestamp_seconds": "backup schedule create {home}/backups --cron '0 3 * * *'",
+}
+
+
+def wait_for(node, home, path, names=()):
+    """A page of the node, once it answers and has metrics with these names."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    end = time.monotonic() + START_SECONDS
+    while node.poll() is None and time.monotonic() < end:
+        with contextlib.suppress(OSError):
+            address = Path(home, "node/http-address").read_text().strip().removeprefix("http://")
+            text = opener.open(f"http://{address}{path}", timeout=START_SECONDS).read().decode()
+            if all(f"# TYPE {name} " in text for name in names):
+                return text
+        time.sleep(0.2)
+    raise RuntimeError(f"the node did not serve {path} {' '.join(names)}:\n{Path(home, 'log').read_text()}")
+
+
 def scrape():
-    """The metrics of a new node with its ports open."""
+    """The metrics of a node with its ports open, after its first work."""
     with tempfile.TemporaryDirectory() as home:
+        program = os.environ["ASPEN_PROGRAM"]
+        env = {"HOME": home, "PATH": os.defpath}
         ports = [f"--{name}-port=0" for name in ("bind", "http", "etcd", "nats", "s3", "dns")]
-        words = [os.environ["ASPEN_PROGRAM"], "start", f"--data-dir={home}/node", *ports]
+        words = [program, "start", f"--data-dir={home}/node", f"--seal-key-file={home}/seal.key", *ports]
         with open(f"{home}/log", "w") as output:
-            node = subprocess.Popen(words, env={"HOME": home, "PATH": os.defpath}, stdout=output, stderr=output)
+            node = subprocess.Popen(words, env=env, stdout=output, stderr=output)
         try:
-            end = time.monotonic() + START_SECONDS
-            while node.poll() is None and time.monotonic() < end:
-                try:
-                    address = Path(home, "node/http-address").read_text().strip().removeprefix("http://")
-                    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-                    opener.open(f"http://{address}/writablez", timeout=START_SECONDS).close()
-                    return opener.open(f"http://{address}/metrics", timeout=START_SECONDS).read().decode()
-                except OSError:
-                    time.sleep(0.2)
-            raise RuntimeError(f"the node did not start:\n{Path(home, 'log').read_text()}")
+            wait_for(node, home, "/writablez")
+            ticket = f"--ticket={home}/node/cluster-ticket.txt"
+            for command in FIRST_USES.values():
+                run(program, "--quiet", ticket, *shlex.split(command.format(home=home)), env=env)
+            # The first scrape only starts the health check.
+            return wait_for(node, home, "/metrics", [*FIRST_USES, "net_health_node_up"])
         finally:
             node.kill()
             node.wait()
@@ -104,8 +128,10 @@ def metrics():
         rows.append(f"- `{name}{selector}`, a {kind}<br>{escape(meaning)}\n")
     assert rows, f"the node has no metrics: {text}"
     return (
-        "# Metrics\n\nA new node has these metrics at [`/metrics`](../cluster.md#monitor). "
-        "A few others, such as those of jobs, hooks and backups, appear there after the first use.\n\n"
+        "# Metrics\n\nA node has these metrics at [`/metrics`](../cluster.md#monitor). "
+        "Some appear there only after the first use, such as those of jobs, hooks and backups.\n\n"
+        "The list comes from one healthy node. It lacks a few metrics that need other members, faults or further "
+        "settings, such as `aspen_raft_follower_*`, [`net_health_faults`](../operations.md) and `net_portmap_*`.\n\n"
         f"{''.join(sorted(rows))}"
     )
 
@@ -125,6 +151,15 @@ def typescript():
         return Path(folder, "out/README.md").read_text()
 
 
+def rust():
+    crates = os.environ["RUST_CRATES"].split()
+    if not crates:
+        return "# Rust API\n\nThis site was built without it. In a clone, run `cargo doc --open --package aspen-sdk`.\n"
+    # In HTML, since Zensical rejects Markdown links to files that `build` adds later.
+    links = "".join(f'<li><a href="rustdoc/{name.replace("-", "_")}/index.html">{name}</a></li>' for name in crates)
+    return f"# Rust API\n\nBegin with `{crates[0]}`, which builds on the other crates.\n\n<ul>{links}</ul>\n"
+
+
 def pages():
     """The Markdown of each page, by its path on the site."""
     go = run("go", "doc", "-all", ".", cwd=ROOT / "sdk/go")
@@ -132,6 +167,7 @@ def pages():
         **commands(),
         "reference/settings.md": settings(),
         "reference/metrics.md": metrics(),
+        "reference/rust.md": rust(),
         "reference/python.md": "# Python API\n\n::: aspen\n",
         "reference/typescript.md": typescript(),
         "reference/go.md": f"# Go API\n\n````text\n{go}````\n",

@@ -1,4 +1,5 @@
-# Runs all suites for a tag. Then builds its packages, tests them, and attaches them to the release:
+# Runs all suites for a tag. Then builds its packages, tests them, attaches them to the release, and
+# publishes the site:
 #   git tag v0.1.0 && git push origin v0.1.0
 name: release
 
@@ -84,3 +85,31 @@ jobs:
         run: |
           gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1 || gh release create "$GITHUB_REF_NAME" --generate-notes
           gh release upload "$GITHUB_REF_NAME" dist/* --clobber
+  site:
+    needs: publish
+    # Without this, the failure of one platform would skip the site too.
+    if: ${{ !cancelled() && needs.publish.result == 'success' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions:
+      contents: read
+      id-token: write
+      pages: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    env:
+      # In CI, the scripts would otherwise build outside of the checkout.
+      CARGO_TARGET_DIR: ${{ github.workspace }}/target
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - run: rustup update stable --no-self-update
+      - run: site/build --rust
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: target/site/html
+      - id: deploy
+        uses: actions/deploy-pages@v4

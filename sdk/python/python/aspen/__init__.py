@@ -1,6 +1,6 @@
 """Keys, locks, queues, jobs, secrets, calls, events, logs, files and daemons of an Aspen cluster or mesh.
 
-::
+For example::
 
     async with aspen.connect() as cluster:
         await cluster.log("orders").append({"user": "ann"}, id="order-1")

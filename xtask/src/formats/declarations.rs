@@ -138,11 +138,12 @@ fn read_type(item: &Entry, is_ours: bool) -> Option<Declaration> {
     let body = inside(body, Delimiter::Brace).or_else(|| inside(body, Delimiter::Parenthesis));
     let body = body.filter(|_| is_ours || derives("Serialize") && derives("Deserialize"))?;
     let fields: Vec<_> = split(body, ",").iter().map(part).collect();
+    let has_defaults = serde_attributes(item).any(|it| it.contains("default"));
     let is_optional = |field: &&String| {
         if is_ours {
             field.contains('=')
         } else {
-            field.contains(":Option<") || field.contains("default")
+            has_defaults || field.contains(":Option<") || field.contains("default")
         }
     };
     let optional = fields.iter().rev().take_while(is_optional).count();

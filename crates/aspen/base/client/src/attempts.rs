@@ -117,13 +117,13 @@ impl Attempts {
 
     /// The error of a request whose time ran out.
     pub(crate) fn error(self, peers: usize) -> ApiError {
+        let attempts = format!("{} attempt{}", self.count, if self.count == 1 { "" } else { "s" });
         let is_settled = !self.is_change && self.dead_ends.until.is_some();
         if self.is_open && !is_settled {
             let doubt = if self.is_change { "; the request may have been applied" } else { "" };
             let last = self.last_refusal.map(|error| format!("; a member said: {}", error.message));
-            let count = self.count;
             let last = last.unwrap_or_default();
-            let text = format!("no answer after {count} attempts{doubt}{last}");
+            let text = format!("no answer after {attempts}{doubt}{last}");
             return ApiError::new(ErrorCode::Timeout, text);
         }
         self.last_refusal.unwrap_or_else(|| {
@@ -132,8 +132,7 @@ impl Attempts {
                 _ => format!("none of {peers} members can be reached"),
             };
             let text = format!(
-                "{whom} after {} attempts ({}); {UNREACHABLE_ADVICE}",
-                self.count,
+                "{whom} after {attempts} ({}); {UNREACHABLE_ADVICE}",
                 self.last_silence.as_deref().unwrap_or("no answer")
             );
             ApiError::new(ErrorCode::ServiceUnavailable, text)

@@ -126,7 +126,7 @@ pub(crate) fn whole(entries: &[Entry]) -> Command {
         if section.replace(own) != Some(own) {
             let _ = writeln!(lists, "\n{style}{own:?}:{style:#}");
         }
-        let _ = writeln!(lists, "  {:<12} {}", entry.path, entry.about);
+        let _ = writeln!(lists, "  {:<14} {}", entry.path, entry.about);
     }
     let options = format!("{style}Options:{style:#}\n{{options}}");
     root.help_template(format!(

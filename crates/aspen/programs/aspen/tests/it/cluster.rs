@@ -100,7 +100,7 @@ fn a_lone_node_says_how_it_is() {
     );
     let text = cli.run(&["cluster", "status"]).text().to_owned();
     let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();
-    assert_eq!(row, [&machine, "leader", &node.field("udp")]);
+    assert_eq!(row, [&machine, "leader", env!("CARGO_PKG_VERSION"), &node.field("udp")]);
 
     let mut health = cli.json(&["cluster", "health", "--node"]).json();
     assert!(health["uptime_seconds"].is_u64() && health["mesh_node_id"].is_string());

@@ -18,8 +18,14 @@ use crate::fake_clock::FakeClock;
 
 /// Rows name paths, such as the archive of a scheduled backup. So each run uses the same folder.
 const FOLDER: &str = "aspen-release";
+/// A recording is a year old from its first day, so that its drills do not begin to fail as it ages.
+const RECORDING_AGE_SECONDS: u64 = 365 * 86_400;
+
 /// Small files keep the recording small.
-const SMALL_FILES: &str = "export BULK_KB=20";
+fn shells(clock: &FakeClock) -> Shells {
+    let nodes = (1..=6).map(|id| (id, clock.shell())).collect();
+    Shells { nodes, clients: format!("{}; export BULK_KB=20", clock.shell()) }
+}
 
 fn folder() -> TempDir {
     let _ = fs::remove_dir_all(Path::new("/tmp").join(FOLDER));
@@ -56,9 +62,7 @@ fn continue_from(recording: &Path, start: impl FnOnce(&Cluster, &Path)) {
             fs::read_to_string(folder.path().join("time")).unwrap().parse().unwrap();
         let clock =
             FakeClock::new(folder, &format!("{:+}", recorded as i64 + 10 - now_seconds() as i64));
-        let nodes = (1..=6).map(|id| (id, clock.shell())).collect();
-        let shells = Shells { nodes, clients: format!("{}; {SMALL_FILES}", clock.shell()) };
-        let cluster = Cluster::stopped(folder.path(), flags, shells);
+        let cluster = Cluster::stopped(folder.path(), flags, shells(&clock));
         start(&cluster, folder.path());
         cluster
     });
@@ -107,8 +111,8 @@ fn this_version_is_recorded() {
     );
     let folder = folder();
     let drill = Drill::start_on(&folder, |flags| {
-        let shells = Shells { clients: SMALL_FILES.to_owned(), ..Shells::default() };
-        let cluster = Cluster::init(folder.path(), flags, shells);
+        let clock = FakeClock::new(&folder, &format!("-{RECORDING_AGE_SECONDS}"));
+        let cluster = Cluster::init(folder.path(), flags, shells(&clock));
         let keys = cluster.admin("cluster rotate-keys --new-recovery-key --yes");
         let key = keys["recovery_key"].as_str().unwrap();
         net_crypto::write_private(&folder.path().join("recovery.key"), key).unwrap();
@@ -126,7 +130,8 @@ fn this_version_is_recorded() {
     assert_eq!(backup["status"], "stored");
     drill.cluster.kill_all();
     drill.save_rounds();
-    fs::write(folder.path().join("time"), now_seconds().to_string()).unwrap();
+    fs::write(folder.path().join("time"), (now_seconds() - RECORDING_AGE_SECONDS).to_string())
+        .unwrap();
     // Nodes make these again. Logs have the paths of the machine.
     let left_out = ["--exclude=reserve", "--exclude=compiled", "--exclude=./?.log"];
     tar(&folder, "-czf", &archive, &[&left_out[..], &["--sparse", "."]].concat());

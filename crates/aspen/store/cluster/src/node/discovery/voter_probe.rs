@@ -259,7 +259,7 @@ impl VoterProbe {
                 let voters = members.voter_ids().count();
                 let silent = found.silent.len();
                 format!(
-                    "there is no leader, since {silent} of {voters} voters do not answer node {}: {}",
+                    "node {} has no leader, since {silent} of {voters} voters do not answer: {}",
                     self.consensus.own(),
                     describe(members, &found.silent, now)
                 )

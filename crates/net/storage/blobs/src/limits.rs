@@ -1,5 +1,7 @@
 //! Limits of blobs and folders.
 
+use std::time::Duration;
+
 use net_types::limits::MAX_UNARY_BODY_BYTES;
 
 /// Maximum size in bytes of a piece of a blob. A piece is one message, and a reader has a few of them in
@@ -46,6 +48,10 @@ pub const PLACEMENT_GROUPS: u32 = 4_096;
 pub const MOVE_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Bytes of the cache of pieces by default, or a twentieth of a smaller disk.
 pub const DEFAULT_CACHE_BYTES: u64 = 1 << 30;
+/// Time for which a node keeps the pieces that no name keeps, unless its settings have another time.
+pub const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 3_600);
+/// The same at most, while a node or a team is low on space.
+pub const SHORT_RETENTION: Duration = Duration::from_secs(3_600);
 /// Maximum number of blobs whose reads a node counts; 80 bytes of memory each.
 pub const MAX_READ_BLOBS: usize = 16_384;
 /// Maximum number of data shards of an erasure code. A reader asks so many nodes for each piece.

@@ -21,6 +21,7 @@ use crate::census::{Census, View};
 use crate::gateway::USUAL_REPLICAS;
 use crate::groups::{Due, Finding, Groups, Round, Verdict, context, fingerprint};
 use crate::layout::{Placed, margin};
+use crate::limits::SHORT_RETENTION;
 use crate::mover::next_optional_change;
 use crate::peers::{ANSWER_TIME, PARALLEL_REQUESTS, Peers};
 use crate::protocol::{BlobResult, Collect, PAGE};
@@ -35,9 +36,8 @@ const INTERVAL: Duration = Duration::from_secs(20);
 const CHECKS_PER_GC: u32 = 180;
 /// The same after moves, and while the disk is almost full: ten minutes.
 const CHECKS_PER_URGENT_GC: u32 = 30;
-/// Time for which pieces stay that nothing keeps, usually and while the node or a team is low on space.
-const UNKEPT_TIME: Duration = Duration::from_secs(24 * 3_600);
-const SHORT_UNKEPT_TIME: Duration = Duration::from_secs(3_600);
+/// Collections within one retention, at least. So a short retention is not prolonged by the wait for the next.
+const GCS_PER_RETENTION: u32 = 4;
 
 /// Restores missing copies and removes unused blobs.
 pub(crate) struct Repair {
@@ -99,11 +99,13 @@ async fn tidy(peers: &Peers, looks: u32) -> Result<(), BlobError> {
         (true, false) | (false, true) => CHECKS_PER_URGENT_GC,
         (false, false) => CHECKS_PER_GC,
     };
-    if looks.is_multiple_of(every) {
+    let retention = peers.store.retention;
+    let at_most = (retention / GCS_PER_RETENTION).div_duration_f64(INTERVAL) as u32;
+    if looks.is_multiple_of(at_most.clamp(1, every)) {
         let begun = peers.reconciler.begin("remove unused pieces", "blobs", "no name keeps them");
         let Some(begun) = begun else { return Ok(()) };
         peers.store.moves.has_remnants.store(false, Ordering::Relaxed);
-        let age = if usage.needs_space() { SHORT_UNKEPT_TIME } else { UNKEPT_TIME };
+        let age = if usage.needs_space() { retention.min(SHORT_RETENTION) } else { retention };
         let collect = Collect { age_ms: age.as_millis() as u64, is_dry: false };
         let collected = peers.store.run(move |store| store.collect(collect, unix_ms())).await;
         begun.end(collected.as_ref().map(drop).map_err(ToString::to_string));

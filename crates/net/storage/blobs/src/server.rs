@@ -81,6 +81,8 @@ pub struct StorageOptions {
     pub is_steady: bool,
     /// Whether new pieces are compressed on the disk, as by default. The node reads both kinds.
     pub compresses: bool,
+    /// Time for which pieces stay after they were stored, even if no name keeps them.
+    pub retention: Duration,
     /// Runs what the node does for blobs without being asked.
     pub reconciler: Reconciler,
     /// Notes what callers delete, and their policies.
@@ -104,6 +106,7 @@ impl Default for StorageOptions {
             cache_bytes: None,
             is_steady: true,
             compresses: true,
+            retention: crate::limits::DEFAULT_RETENTION,
             audit: Audit::default(),
             runtime: None,
             reconciler: Reconciler::default(),

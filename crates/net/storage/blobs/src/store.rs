@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use net_disk::{
@@ -56,6 +57,7 @@ pub(crate) struct Store {
     disk_quotas: Option<DiskQuotas>,
     is_passing: bool,
     compresses: bool,
+    pub(crate) retention: Duration,
     pressure: Mutex<Pressure>,
     pub(crate) moves: Moves,
     pub(crate) cache: Cache,
@@ -113,6 +115,7 @@ impl Store {
             disk_quotas,
             is_passing: !options.is_steady,
             compresses: options.compresses,
+            retention: options.retention,
             pressure: Mutex::default(),
             moves: Moves::default(),
             cache: Cache::open(folder.join("cache"), cache_bytes)?,

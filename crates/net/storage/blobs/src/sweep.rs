@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::limits::SHORT_RETENTION;
 use crate::store::unix_ms;
 use crate::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions};
 
-/// Time for which a blob stays after it was stored, usually and while a node is low on space.
-const ROW_TIME: Duration = Duration::from_secs(24 * 3_600);
-const SHORT_ROW_TIME: Duration = Duration::from_secs(3_600);
+/// Sweeps within one retention.
+const SWEEPS_PER_RETENTION: u32 = 4;
 /// Time between two checks whether a node is low on space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -41,17 +41,17 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Waits until it is time to look for blobs that are not needed: after `interval`, or within ten minutes if
-    /// a node or a team is low on space.
+    /// Waits until it is time to look for blobs that are not needed: after a part of `retention`, or within
+    /// ten minutes if a node or a team is low on space. `retention` is the time for which new blobs stay.
     #[net_task::boxed]
-    pub async fn due(blobs: &Blobs, interval: Duration) -> Self {
-        let until = Instant::now() + interval;
+    pub async fn due(blobs: &Blobs, retention: Duration) -> Self {
+        let until = Instant::now() + retention / SWEEPS_PER_RETENTION;
         loop {
             tokio::time::sleep_until(until.min(Instant::now() + SPACE_CHECK_INTERVAL)).await;
             let usages = blobs.usage().await.unwrap_or_default();
             let is_short = usages.values().flatten().any(|usage| usage.needs_space());
             if is_short || Instant::now() >= until {
-                return Self::of(if is_short { SHORT_ROW_TIME } else { ROW_TIME });
+                return Self::of(if is_short { retention.min(SHORT_RETENTION) } else { retention });
             }
         }
     }

@@ -36,9 +36,10 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 34] = [
+pub(crate) const SHARED: [&str; 35] = [
     "auto-compaction",
     "blob-cache-mib",
+    "blob-retention",
     "compress-blobs",
     "dns-forward",
     "dns-port",

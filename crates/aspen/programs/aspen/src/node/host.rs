@@ -1,6 +1,7 @@
 //! The logs, blobs and daemons of a member.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_listener::Tls;
 use aspen_logs_server::{ListId, LogService, StoreNames};
@@ -49,10 +50,10 @@ pub(crate) struct Clients {
 
 impl Clients {
     /// The services that let clients in.
-    pub(crate) fn part(&self, site: &Site) -> Part {
+    pub(crate) fn part(&self, site: &Site, blob_retention: Duration) -> Part {
         let mesh = site.mesh.clone();
         let admin_key = Box::new(move || MeshKey::of(&mesh).0);
-        aspen_blobs_server::part(site, self.blobs.clone())
+        aspen_blobs_server::part(site, self.blobs.clone(), blob_retention)
             .and(LogService { site: site.clone(), clients: self.logs.clone(), admin_key })
             .work(self.logs.clone().follow_revocations(site.clone()))
             .tables(&[&aspen_logs_server::NAMES, &crate::node::members::LEAVING, &AGENTS])
@@ -95,6 +96,7 @@ pub(crate) fn blob_options(settings: &Settings, pool: &Handle) -> StorageOptions
     StorageOptions {
         cache_bytes: settings.blob_cache_bytes,
         compresses: settings.compresses_blobs,
+        retention: settings.blob_retention,
         runtime: Some(pool.clone()),
         ..StorageOptions::default()
     }

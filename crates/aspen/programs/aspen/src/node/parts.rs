@@ -307,7 +307,7 @@ fn systems(
     clients: &Clients,
 ) -> Result<WebPart, RunError> {
     let mut all = settings.systems.clone().part(site).map_err(SettingsError::from)?;
-    all.part.join(clients.part(site));
+    all.part.join(clients.part(site, settings.blob_retention));
     all.part.join(crate::node::tables::part(site));
     let node = agents.node.clone();
     all.part.join(Part::service(Upgrades { node: node.clone(), store: site.store.clone() }));

@@ -92,6 +92,7 @@ pub(crate) struct Settings {
     pub(crate) disk_key: DiskKeySettings,
     pub(crate) cache_dir: Option<PathBuf>,
     pub(crate) blob_cache_bytes: Option<u64>,
+    pub(crate) blob_retention: Duration,
     pub(crate) compresses_blobs: bool,
     pub(crate) cookie: Option<String>,
     pub(crate) bind: SocketAddr,
@@ -254,6 +255,7 @@ impl Settings {
             },
             cache_dir: all.cache_dir,
             blob_cache_bytes: all.blob_cache_mib.map(|mib| u64::from(mib) << 20),
+            blob_retention: blob_retention(all.blob_retention)?,
             compresses_blobs: all.compress_blobs.unwrap_or(true),
             cookie: all.cookie,
             bind: SocketAddr::new(host, all.bind_port.unwrap_or(0)),
@@ -378,6 +380,14 @@ fn tokens(all: &NodeArguments) -> Result<TokenSettings, SettingsError> {
         roots,
         root_token: all.output_root_token.clone(),
     })
+}
+
+/// Each sweep reads all keys, and a file without a name must last until its reader has it.
+fn blob_retention(given: Option<Duration>) -> Result<Duration, SettingsError> {
+    let allowed = Duration::from_secs(60)..=Duration::from_secs(365 * 86_400);
+    Some(given.unwrap_or(net_blobs::limits::DEFAULT_RETENTION))
+        .filter(|time| allowed.contains(time))
+        .ok_or_else(|| value("--blob-retention", "from 1m to 365days"))
 }
 
 fn history(all: &NodeArguments) -> Result<HistoryPolicy, SettingsError> {

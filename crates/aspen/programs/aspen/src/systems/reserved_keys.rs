@@ -49,7 +49,7 @@ async fn each_reserved_key_in_the_sources_belongs_to_a_table() {
     let folder = tempfile::tempdir().unwrap();
     let site = aspen_part::testing::site(store, folder).await.unwrap();
     let mut all = SystemSettings::default().part(&site).unwrap().part;
-    all.join(Clients::default().part(&site));
+    all.join(Clients::default().part(&site, net_blobs::limits::DEFAULT_RETENTION));
     all.join(crate::node::tables::part(&site));
     site.tables.set(all.tables).unwrap();
     let tables: Vec<_> = site.tables.all().iter().map(|table| table.prefix()).collect();

@@ -21,12 +21,12 @@ use crate::{Clients, sweep};
 const FULL_DELAY: Duration = Duration::from_secs(1);
 
 /// The blobs of clients and the large values of keys, as a part of a node. `clients` decides who may use the
-/// node's blobs.
-pub fn part(site: &Site, clients: Clients) -> Part {
+/// node's blobs. A blob that no row needs is released once it is older than `retention`.
+pub fn part(site: &Site, clients: Clients, retention: Duration) -> Part {
     let service = BlobService { site: site.clone(), clients: clients.clone() };
     Part::service(service)
         .tables(&[&HOLDS, &SWEEP_FENCE, &crate::pins::PINS, &sweep::PAUSES])
-        .work(sweep::run(site.clone()))
+        .work(sweep::run(site.clone(), retention))
         .work(clients.follow_revocations(site.clone()))
 }
 

@@ -11,8 +11,6 @@ use aspen_table::{Hex, Table};
 use bytes::Bytes;
 use net_blobs::{BlobHash, Needed, Sweep};
 
-/// Time between two looks at all keys.
-const INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// Maximum number of lost blobs that one sweep names in the log.
 const MAX_LOGGED_BLOBS: usize = 20;
 
@@ -50,10 +48,10 @@ pub fn needs_of(
 }
 
 /// Releases blobs now and then while this node leads.
-pub(crate) async fn run(site: Site) {
+pub(crate) async fn run(site: Site, retention: Duration) {
     let sweep = async |_| {
         loop {
-            let due = Sweep::due(&site.blobs, INTERVAL).await;
+            let due = Sweep::due(&site.blobs, retention).await;
             if let Err(error) = release(&site, due).await {
                 tracing::warn!(%error, "blobs that no row needs any more are not released");
             }

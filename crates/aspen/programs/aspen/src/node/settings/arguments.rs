@@ -2,6 +2,7 @@
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use net_detect::LocationNames;
@@ -56,6 +57,11 @@ pub(crate) struct NodeArguments {
     /// twentieth of a smaller disk]
     #[arg(long, env = "ASPEN_BLOB_CACHE_MIB", value_name = "MIB")]
     pub(super) blob_cache_mib: Option<u32>,
+    /// How long the contents of a file stay after they were stored, even if it is deleted or replaced [default:
+    /// 1day]
+    #[arg(long, env = "ASPEN_BLOB_RETENTION", value_name = "TIME")]
+    #[arg(value_parser = net_commands::input::parse_duration)]
+    pub(super) blob_retention: Option<Duration>,
     /// Compress new files on this node's disk with zstd [default: true]
     #[arg(long, env = "ASPEN_COMPRESS_BLOBS", num_args = 0..=1, default_missing_value = "true")]
     pub(super) compress_blobs: Option<bool>,

@@ -36,7 +36,7 @@ const FILE: &str = "cluster-settings";
 const NEW_FILE: &str = "cluster-settings.new";
 
 /// The flags that mean the same on each machine, and the names of the cluster.
-pub(crate) const SHARED: [&str; 35] = [
+pub(crate) const SHARED: [&str; 36] = [
     "auto-compaction",
     "blob-cache-mib",
     "blob-retention",
@@ -68,6 +68,7 @@ pub(crate) const SHARED: [&str; 35] = [
     "s3-memory-mib",
     "s3-names",
     "s3-port",
+    "secrets-audit-mib",
     "sql-port",
     "vault-port",
     "wasm-job-slots",

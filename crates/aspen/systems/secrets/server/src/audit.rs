@@ -20,7 +20,7 @@ use crate::Failure;
 pub(crate) const FILE: &str = "secrets-audit.jsonl";
 /// The file for calls without a valid token.
 pub(crate) const REFUSED_FILE: &str = "secrets-refused.jsonl";
-/// Number of bytes after which a new file begins.
+/// Number of bytes after which a new file begins, by default.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 /// A file takes at most one of so many parts of a small disk, so that calls cannot fill it.
 const DISK_PARTS: u64 = 512;
@@ -47,14 +47,14 @@ pub(crate) fn failure() -> Failure {
 }
 
 impl Audit {
-    /// Starts the thread that writes. It ends with this value.
-    pub(crate) fn start(folder: &Path, file: &str) -> io::Result<Self> {
+    /// Starts the thread that writes. It ends with this value. `bytes` is the space for all of its files.
+    pub(crate) fn start(folder: &Path, file: &str, bytes: Option<u64>) -> io::Result<Self> {
         let (lines, waiting) = channel(MAX_WAITING);
         let is_writable = Arc::<Mutex<_>>::default();
         let path = folder.join(file);
         let noted = is_writable.clone();
         let of_disk = DiskUsage::of(folder).map_or(u64::MAX, |disk| disk.total_bytes / DISK_PARTS);
-        let max_bytes = MAX_FILE_BYTES.min(of_disk);
+        let max_bytes = bytes.map_or(MAX_FILE_BYTES.min(of_disk), |all| all / u64::from(KEPT));
         let work = move || LogFile { path, file: None, bytes: 0, max_bytes }.run(waiting, &noted);
         std::thread::Builder::new().name("audit".to_owned()).spawn(work)?;
         Ok(Self { lines, is_writable })
@@ -157,7 +157,7 @@ mod tests {
     async fn a_log_works_again_once_its_file_can_be_written() {
         let folder = tempfile::tempdir().unwrap();
         let missing = folder.path().join("missing");
-        let audit = Audit::start(&missing, FILE).unwrap();
+        let audit = Audit::start(&missing, FILE, None).unwrap();
         assert_eq!(audit.is_writable(), None);
         assert_eq!(audit.note(&1).await.unwrap_err().status, 500);
         assert_eq!(audit.is_writable(), Some(false));
@@ -166,6 +166,19 @@ mod tests {
         let file = missing.join(FILE);
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "2\n");
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[tokio::test]
+    async fn all_files_of_a_log_fit_into_the_given_space() {
+        let folder = tempfile::tempdir().unwrap();
+        let audit = Audit::start(folder.path(), FILE, Some(800)).unwrap();
+        for _ in 0..1_000 {
+            audit.note(&1).await.unwrap();
+        }
+        let files = std::fs::read_dir(folder.path()).unwrap();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        // The line that crosses the limit stays in its file.
+        assert!((700..=816).contains(&bytes), "{bytes}");
     }
 
     #[test]

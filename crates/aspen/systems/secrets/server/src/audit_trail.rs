@@ -37,10 +37,10 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    pub(crate) fn start(folder: &Path, member: u64) -> io::Result<Self> {
+    pub(crate) fn start(folder: &Path, member: u64, bytes: Option<u64>) -> io::Result<Self> {
         Ok(Self {
-            audit: Audit::start(folder, audit::FILE)?,
-            refused: Audit::start(folder, audit::REFUSED_FILE)?,
+            audit: Audit::start(folder, audit::FILE, bytes)?,
+            refused: Audit::start(folder, audit::REFUSED_FILE, bytes)?,
             accesses: Accesses::default(),
             member,
             running: Arc::new(Semaphore::new(MAX_RUNNING_CALLS)),

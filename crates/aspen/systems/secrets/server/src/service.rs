@@ -52,14 +52,19 @@ struct Secrets {
 /// Answers the requests about secrets.
 struct SecretsService(Arc<Secrets>);
 
-/// Secrets as a part of a node. `key_file` is where the node keeps the cluster's seal key.
-pub fn part(site: &Site, key_file: Option<PathBuf>) -> Result<Part, InvalidSetting> {
+/// Secrets as a part of a node. `key_file` is where the node keeps the cluster's seal key. `audit_bytes` is
+/// the space for all files of one audit log.
+pub fn part(
+    site: &Site,
+    key_file: Option<PathBuf>,
+    audit_bytes: Option<u64>,
+) -> Result<Part, InvalidSetting> {
     let file = key_file.map(|path| KeyFile::new(&path, &site.folder)).transpose();
     let file = file.map_err(|text| InvalidSetting::new("--seal-key-file", text))?;
     let members = MeshMembers { mesh: site.mesh.clone(), member: site.member.clone() };
     let store = site.store.clone();
     let root_token = site.folder.join(ROOT_TOKEN_FILE);
-    let logs = Logs::start(&site.folder, site.member.id().0);
+    let logs = Logs::start(&site.folder, site.member.id().0, audit_bytes);
     let logs = logs.map_err(|error| InvalidSetting::new("--data-dir", error.to_string()))?;
     let mut unsealer = Unsealer::new(store, Arc::new(members.clone()), file, root_token);
     unsealer.lineage = Lineage::default().bound_to(site.mesh.entity_id());

@@ -25,6 +25,11 @@ pub struct Settings {
     /// creates it, others get it from a member. Keep a copy: without the key, the secrets cannot be read.
     #[arg(long, env = "ASPEN_SEAL_KEY_FILE", value_name = "FILE")]
     pub seal_key_file: Option<PathBuf>,
+    /// MiB of disk for the file secrets-audit.jsonl and its older parts. Refused calls get as much again.
+    /// [default: 512, or a 64th of a smaller disk]
+    #[arg(long, env = "ASPEN_SECRETS_AUDIT_MIB", value_name = "MIB")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    pub secrets_audit_mib: Option<u32>,
     /// Serve Vault's HTTP API at this port too, at the HTTP address and with its TLS. Vault's own port is 8200.
     /// [default: only at /v1 of the HTTP port]
     #[arg(long, env = "ASPEN_VAULT_PORT", value_name = "PORT")]
@@ -33,7 +38,8 @@ pub struct Settings {
 
 /// Secrets as a part of a node.
 pub fn part(site: &Site, settings: Settings) -> Result<WebPart, InvalidSetting> {
-    let secrets = aspen_secrets_server::part(site, settings.seal_key_file)?;
+    let audit_bytes = settings.secrets_audit_mib.map(|mib| u64::from(mib) << 20);
+    let secrets = aspen_secrets_server::part(site, settings.seal_key_file, audit_bytes)?;
     // Every call needs a token of the secrets system, which the node itself does not know.
     let page = Web::new("/v1", http::routes()).open_to(Access::Everyone);
     let part = WebPart::from(secrets).page(page);

@@ -82,7 +82,7 @@ impl World {
             remotes: Arc::default(),
         };
         let system = Arc::new(system);
-        let logs = Arc::new(Logs::start(folder.path(), 1).unwrap());
+        let logs = Arc::new(Logs::start(folder.path(), 1, None).unwrap());
         // Not with a call, so that the audit log starts empty.
         let enable = |mounts: &mut crate::mounts::Mounts| {
             let mount = Mount::new("approle", "", serde_json::Map::new());

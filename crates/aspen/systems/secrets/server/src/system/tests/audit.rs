@@ -54,7 +54,7 @@ async fn nothing_changes_while_the_log_is_full() {
     let wrapped = world.wrapped("sys/wrapping/wrap", json!({ "a": 1 })).await;
     let full = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/dev/full", full.path().join(FILE)).unwrap();
-    world.logs = Arc::new(Logs::start(full.path(), 1).unwrap());
+    world.logs = Arc::new(Logs::start(full.path(), 1, None).unwrap());
     let before = world.rows().await.entries;
     for (token, path, arguments) in [
         (&world.root[..], "secret/data/a", json!({ "data": { "a": 1 } })),

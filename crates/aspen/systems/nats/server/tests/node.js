@@ -37,6 +37,17 @@ async function settle(subscriber, publisher) {
   probe.unsubscribe();
 }
 
+/** Breaks the connection, and waits until the server has the subscriptions again. */
+async function reconnect(client) {
+  const events = client.status();
+  const back = (async () => {
+    for await (const event of events) if (event.type === "reconnect") return;
+  })();
+  await client.reconnect();
+  await back;
+  await client.flush();
+}
+
 /** Maps the first items of an iterator, or all of them, and ends it. */
 async function take(iterator, count = Infinity, map = (message) => message.string()) {
   const items = [];
@@ -115,12 +126,7 @@ const cases = {
   async "core: authentication, and the events of a reconnect"() {
     await assert.rejects(open(0, { token: "wrong" }), { name: "AuthorizationError" });
     const client = await open(0, { authenticator: tokenAuthenticator(NATS_TOKEN), reconnectTimeWait: 50 });
-    const events = client.status();
-    const back = (async () => {
-      for await (const event of events) if (event.type === "reconnect") return;
-    })();
-    await client.reconnect();
-    await back;
+    await reconnect(client);
     assert.ok((await client.rtt()) >= 0);
     await client.close();
   },
@@ -265,7 +271,8 @@ const cases = {
     const watch = await bucket.watch();
     const watching = take(watch, Infinity, (it) => seen.push(it.string()));
     await until(() => seen, ["1"]);
-    await nc.reconnect();
+    // nats-server loses what it delivers to the old connection, and the client may notice that only after minutes.
+    await reconnect(nc);
     await (await new Kvm(jetstream(other, patient)).open(name)).put("b", "2");
     await until(() => seen, ["1", "2"]);
     watch.stop();

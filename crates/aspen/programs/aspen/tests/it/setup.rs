@@ -72,8 +72,12 @@ impl Machine {
     }
 
     fn spawn(&mut self, words: &[&str]) {
+        self.spawn_command(self.node(words));
+    }
+
+    fn spawn_command(&mut self, mut node: Command) {
         let [out, log] = ["out", "log"].map(|name| File::create(self.path(name)).unwrap());
-        self.node = Some(self.node(words).stdout(out).stderr(log).spawn().unwrap());
+        self.node = Some(node.stdout(out).stderr(log).spawn().unwrap());
     }
 
     /// What `init` or `join` has printed, once it has finished.

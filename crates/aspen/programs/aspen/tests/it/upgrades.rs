@@ -176,6 +176,15 @@ fn a_backup_of_a_newer_version_is_refused_and_leaves_no_trace() {
     let (_, log) = Node::start(&new, &["--restore", file]).err().unwrap();
     assert!(log.contains("a newer version has written the backup"), "{log}");
     assert!(!new.exists());
+
+    let old = start(&folder.path().join("3"), OLD, &[]);
+    let cli = Cli::of(&old);
+    assert_eq!(
+        cli.json(&["backup", "ls", file]).json()["items"][0]["version"],
+        env!("CARGO_PKG_VERSION")
+    );
+    let refused = cli.run(&["restore", file, "--only", "key:a"]);
+    assert!(refused.code != 0 && refused.stderr.contains("a newer version"), "{}", refused.stderr);
 }
 
 /// What a node says that ends by itself.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use aspen_api::cluster::{AddLearner, GetClusterTicket};
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, MemberId};
+use aspen_api::{ApiError, ErrorCode, KeyValueStore, Level, MemberId};
 use aspen_auth::{Audience, Capability, Claims, Token};
 use aspen_client::{Client, ClientOptions, read_node_key};
 use aspen_identity::invitations::{
@@ -272,4 +272,40 @@ fn bench_measures_and_leaves_nothing_behind() {
     for list in ["kv ls", "log ls", "s3 key ls", "sql table rows s3_buckets"] {
         assert_eq!(server.json(list)["count"], 0, "{list}");
     }
+}
+
+#[test]
+fn an_upgrade_waits_for_agents_and_then_refuses_their_old_version() {
+    let [mut server, mut agent] = [(); 2].map(|()| Machine::new());
+    let [invitation, ..] = server.init(&[]);
+    agent.join_as_agent(&invitation);
+    let restart = |machine: &mut Machine, level: u32| {
+        machine.kill();
+        let mut node = machine.node(&[]);
+        node.env("ASPEN_TEST_TOP_LEVEL", level.to_string());
+        machine.spawn_command(node);
+    };
+    let wait_for = |server: &Machine, state: &str| {
+        until(state, || {
+            let status = server.eventually("cluster status");
+            let has_version = status["items"][1]["version"] == env!("CARGO_PKG_VERSION");
+            (status["upgrade"] == state && has_version).then_some(())
+        });
+    };
+    wait_for(&server, "none");
+    restart(&mut server, Level::TOP.0 + 1);
+    wait_for(&server, "rolling");
+    let refused = server.cli("cluster upgrade finish");
+    assert!(
+        refused.stderr.contains(&format!("{} runs an older version", agent.host)),
+        "{}",
+        refused.stderr
+    );
+
+    restart(&mut agent, Level::TOP.0 + 1);
+    wait_for(&server, "unfinished");
+    assert_eq!(server.json("cluster upgrade finish")["has_changed"], true);
+    restart(&mut agent, Level::TOP.0);
+    assert_eq!(agent.end(), Some(2));
+    assert!(fs::read_to_string(agent.path("log")).unwrap().contains("has finished the upgrade"));
 }

@@ -1,7 +1,7 @@
 //! Formats: no request, row or message of the last release changes its bytes without a new feature level.
 //!
-//! `releases/formats.txt` lists the declarations of that release, as [`declarations`] reads them. Each must still
-//! exist with the same parts. It may have gained optional fields at its end, which older programs skip.
+//! `releases/formats.txt` lists the declarations of that release, as [`declarations`] reads them. Each must
+//! still exist with the same parts. It may have gained optional fields at its end, which older programs skip.
 
 mod declarations;
 
@@ -29,7 +29,7 @@ struct Rules {
 /// Judges the repository.
 pub(crate) fn run(repo: &Repo) -> Result<Vec<Violation>, String> {
     let released = read(&repo.root.join(RELEASED))?;
-    check(&released, (top_level(repo)?, &current(repo)?), &repo.rules("formats")?)
+    check(&released, (top_level(repo)?, &current(repo)?), &repo.rules("formats.toml")?)
 }
 
 /// Writes the list for a release.

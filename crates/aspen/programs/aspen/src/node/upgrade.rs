@@ -17,7 +17,7 @@ use super::agents;
 /// Names in an error. `cluster status` lists all members.
 const MAX_NAMED_MEMBERS: usize = 5;
 
-/// The store for systems. Until an upgrade is finished, it writes their rows in the layouts of the older version.
+/// The store for systems. Until an upgrade is finished, it writes their rows in the older layouts.
 pub(crate) fn store(node: &ClusterNode, tables: &Tables) -> AnyStore {
     let member = node.clone();
     let tables = tables.clone();

@@ -1,5 +1,5 @@
-//! Drills with the data of released versions. `releases/VERSION.tar.gz` has the folders of three nodes, a backup,
-//! and what the probes of that version have written to them.
+//! Drills with the data of released versions. `releases/VERSION.tar.gz` has the folders of three nodes, a
+//! backup, and what the probes of that version have written to them.
 //!
 //! The clocks are set back to the time of the recording, since tokens, certificates and jobs would have ended.
 

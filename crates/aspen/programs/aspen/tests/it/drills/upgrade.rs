@@ -12,8 +12,9 @@ use aspen_client::{Client, ClientOptions};
 use tempfile::TempDir;
 
 use super::cluster::{Cluster, NODES, Shells};
-use super::harness::{Drill, StopOnDrop};
+use super::harness::{Drill, StopOnDrop, take_turn};
 use super::retry;
+use crate::cli::program;
 use crate::installed::installed;
 use crate::process::ticket;
 
@@ -28,6 +29,8 @@ request! {
     kind: |_| Kind::Local;
     needs: |_| Needs::Admin("test an upgrade");
 }
+
+const NEXT: &str = "next-version/aspen";
 
 /// The values of that field: the stored row has the old layout, or the new one.
 const CONVERTED: u8 = 1;
@@ -59,7 +62,7 @@ async fn keep_writing(cluster: &Cluster, stop: &AtomicBool) -> (u64, Duration) {
         longest = longest.max(begun.elapsed());
         let read = client.get("steady".parse().unwrap()).await.unwrap();
         assert_eq!(read.item.unwrap().value, count.to_string());
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
     (count, longest)
 }
@@ -70,18 +73,34 @@ fn install(link: &Path, program: &Path) {
     symlink(program, link).unwrap();
 }
 
-/// Restarts each node with a program, as the guide says. Each restarted node leads for a round of all probes, so
-/// that each build reads what the other has written.
+/// Three nodes from `init`, each of which starts the program that is installed for it.
+fn form(folder: &TempDir, flags: Vec<String>) -> Cluster {
+    let link = |id| folder.path().join(format!("{id}.program"));
+    NODES.into_iter().for_each(|id| install(&link(id), program()));
+    let nodes = NODES.map(|id| (id, format!("exec {} \"$@\"", link(id).display()))).into();
+    Cluster::init(folder.path(), flags, Shells { nodes, ..Shells::default() })
+}
+
+/// Restarts a node with a program, as the guide says.
+fn restart_with(cluster: &Cluster, id: u64, program: &Path) {
+    install(&cluster.data(id).with_extension("program"), program);
+    cluster.admin(&format!("cluster health --without {id}"));
+    cluster.stop(id);
+    cluster.restart(id);
+    cluster.wait_for_health("healthy");
+}
+
+/// Restarts each node during a round of all probes. The restarted node then leads, so each build reads what the
+/// other has written.
 fn roll(drill: &Drill, program: &Path) {
     for id in NODES {
-        install(&drill.cluster.data(id).with_extension("program"), program);
-        drill.cluster.admin(&format!("cluster health --without {id}"));
-        drill.cluster.stop(id);
-        drill.cluster.restart(id);
-        drill.cluster.wait_for_health("healthy");
+        std::thread::scope(|scope| {
+            scope.spawn(|| drill.write_all());
+            restart_with(&drill.cluster, id, program);
+        });
         drill.cluster.make_leader(id);
-        drill.wait_for_writes();
     }
+    drill.write_all();
 }
 
 fn wait_for_state(cluster: &Cluster, state: &str, version: &str) {
@@ -93,48 +112,58 @@ fn wait_for_state(cluster: &Cluster, state: &str, version: &str) {
     });
 }
 
-fn upgrade_go_back_and_finish(drill: &Drill, this: &Path, next: &Path) {
-    let cluster = &drill.cluster;
-    roll(drill, next);
-    wait_for_state(cluster, "unfinished", "99.0.0");
-    let refusal = cursor_origin(cluster).unwrap_err();
-    assert!(refusal.message.contains("upgrade finish"), "{refusal}");
-
-    roll(drill, this);
-    wait_for_state(cluster, "none", env!("CARGO_PKG_VERSION"));
-    assert_eq!(cursor_origin(cluster).unwrap_err().code, ErrorCode::Unsupported);
-    assert!(drill.losses(super::WAIT_TIMEOUT).is_empty());
-
-    roll(drill, next);
-    assert_eq!(cluster.admin("cluster upgrade finish")["has_changed"], true);
-    wait_for_state(cluster, "none", "99.0.0");
-    retry("a row in the new layout", || match cursor_origin(cluster) {
-        Ok(STORED) => Ok(()),
-        Ok(CONVERTED) => Err("it has the old layout".to_owned()),
-        other => Err(format!("{other:?}")),
-    });
-}
-
 /// All clients stay at the older build.
 #[test]
 #[ignore = "cargo xtask test upgrade"]
 fn a_cluster_is_upgraded_taken_back_and_upgraded_for_good() {
     let folder = TempDir::new().unwrap();
-    let this = crate::cli::program();
-    let next = installed("next-version/aspen");
-    let link = |id| folder.path().join(format!("{id}.program"));
-    NODES.into_iter().for_each(|id| install(&link(id), this));
-    let nodes = NODES.map(|id| (id, format!("exec {} \"$@\"", link(id).display()))).into();
-    let shells = Shells { nodes, ..Shells::default() };
-    let drill = Drill::start_on(&folder, |flags| Cluster::init(folder.path(), flags, shells));
+    let drill = Drill::start_on(&folder, |flags| form(&folder, flags));
+    let cluster = &drill.cluster;
+    let next = &installed(NEXT);
+    roll(&drill, next);
+    wait_for_state(cluster, "unfinished", "99.0.0");
+    let refusal = cursor_origin(cluster).unwrap_err();
+    assert!(refusal.message.contains("upgrade finish"), "{refusal}");
+
+    roll(&drill, program());
+    wait_for_state(cluster, "none", env!("CARGO_PKG_VERSION"));
+    assert_eq!(cursor_origin(cluster).unwrap_err().code, ErrorCode::Unsupported);
+    drill.check();
+
+    roll(&drill, next);
+    assert_eq!(cluster.admin("cluster upgrade finish")["has_changed"], true);
+    wait_for_state(cluster, "none", "99.0.0");
+    drill.write_all();
+    retry("a row in the new layout", || match cursor_origin(cluster) {
+        Ok(STORED) => Ok(()),
+        Ok(CONVERTED) => Err("it has the old layout".to_owned()),
+        other => Err(format!("{other:?}")),
+    });
+    drill.check();
+}
+
+/// No probes run here: they overload a small machine, and its nodes then miss heartbeats.
+#[test]
+#[ignore = "cargo xtask test upgrade"]
+fn no_request_of_the_sdk_fails_during_an_upgrade() {
+    let _guard = take_turn();
+    let folder = TempDir::new().unwrap();
+    let cluster = form(&folder, Vec::new());
+    let next = installed(NEXT);
     let stop = AtomicBool::new(false);
     let (count, longest) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| block_on(keep_writing(&drill.cluster, &stop)));
-        let guard = StopOnDrop(&stop);
-        drill.while_writing(|| upgrade_go_back_and_finish(&drill, this, &next));
-        drop(guard);
+        let writer = scope.spawn(|| block_on(keep_writing(&cluster, &stop)));
+        let stopper = StopOnDrop(&stop);
+        for program in [&next, program(), &next] {
+            for id in NODES {
+                // The restart of a leader is the hardest.
+                cluster.make_leader(id);
+                restart_with(&cluster, id, program);
+            }
+        }
+        assert_eq!(cluster.admin("cluster upgrade finish")["has_changed"], true);
+        drop(stopper);
         writer.join().unwrap()
     });
-    println!("the SDK: {count} writes and reads, none failed; the longest write took {longest:?}");
-    drill.check();
+    println!("{count} writes and reads, and none failed; the longest write took {longest:?}");
 }

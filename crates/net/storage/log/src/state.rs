@@ -31,7 +31,7 @@ pub struct LogOptions {
     /// Bytes of the first segment of an opening, if that is less. A log that stays small then reserves little.
     pub first_segment_bytes: u64,
     /// Bytes that a segment may have if the log grows: each is twice as large as the one before, from the
-    /// opening on.
+    /// opening on, until it is about as large as the entries that the log keeps.
     pub max_segment_bytes: u64,
     /// Bytes of durable entries that stay in memory, for followers that keep up.
     pub cache_bytes: usize,
@@ -266,7 +266,9 @@ impl<D> State<D> {
         self.next_bytes = if self.next_bytes < self.options.segment_bytes {
             (capacity.max(self.next_bytes) * EARLY_GROWTH).min(self.options.segment_bytes)
         } else {
-            (self.next_bytes * 2).min(self.options.max_segment_bytes)
+            // Only whole segments are freed, so a log that keeps little must not get large ones.
+            let wanted = (self.next_bytes * 2).min(self.kept_bytes().next_power_of_two());
+            wanted.max(self.options.segment_bytes).min(self.options.max_segment_bytes)
         };
         let header = SegmentHeader {
             log_id: self.log_id,

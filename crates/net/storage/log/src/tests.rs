@@ -181,6 +181,26 @@ fn a_log_starts_with_a_small_segment_and_soon_has_usual_ones() {
     assert_eq!(sizes, [4, 4 + 64, 4 + 64 + 1_024, 4 + 64 + 1_024 + 8_192]);
 }
 
+#[test]
+fn segments_grow_only_if_the_log_keeps_its_entries() {
+    let segments_of = |kept: u64| {
+        let options = LogOptions { segment_bytes: 16 << 10, ..LogOptions::default() };
+        let log = Log::open_manual(Arc::new(MemoryDisk::new()), ID, options).unwrap();
+        for index in 0..2_000 {
+            log.append([entry(1, index, 1_000)], Ack(Outcomes::default(), 0)).unwrap();
+            if let Some(index) = index.checked_sub(kept) {
+                log.purge(EntryId { term: 1, index }).unwrap();
+            }
+            write_batch(log.shared());
+        }
+        (log.counters().segments, log.file_bytes())
+    };
+    let (_, short_bytes) = segments_of(4);
+    assert!(short_bytes <= 32 << 10, "{short_bytes}");
+    let (long_count, _) = segments_of(u64::MAX);
+    assert!(long_count < 16, "{long_count}");
+}
+
 proptest! {
     /// Without faults the log is the model at every moment, and reopening changes nothing.
     #[test]

@@ -28,7 +28,7 @@ pub const LOG_CACHE_BYTES: usize = 1 << 20;
 pub const FIRST_LOG_SEGMENT_BYTES: u64 = 4 << 10;
 /// Bytes of a usual segment; old events are dropped by whole segments.
 pub const LOG_SEGMENT_BYTES: u64 = 4 << 20;
-/// Maximum size in bytes of a segment of a log that grows fast.
+/// Maximum size in bytes of a segment of a log that keeps much.
 pub const MAX_LOG_SEGMENT_BYTES: u64 = 64 << 20;
 /// Maximum number of appends that wait for one log.
 pub const MAX_WAITING_APPENDS: usize = 4_096;

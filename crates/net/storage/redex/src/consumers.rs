@@ -40,7 +40,10 @@ pub use loans::Borrowed;
 pub use protocol::{DeadLetter, GroupOptions, GroupStatus, Loan, Outcome, Receipt, Verdict};
 pub(crate) use protocol::{METHOD, Request};
 
+/// The start of the names of all logs that hold the state of consumer groups.
+pub(crate) const STATE_PREFIX: &str = "sys/consumers/";
+
 /// The name of the log with the state of a log's groups. It has the id, so a new log never gets old groups.
 pub fn state_log(log_id: &str) -> String {
-    format!("sys/consumers/{log_id}")
+    format!("{STATE_PREFIX}{log_id}")
 }

@@ -8,22 +8,27 @@ use net_types::UnixMillis;
 use net_wire::EntryId;
 
 use crate::batch::{AppendId, Head};
+use crate::consumers::STATE_PREFIX;
 
 /// Maximum number of appends that are remembered; about 150 bytes each.
 const MAX_RECENT: usize = 65_536;
+/// The same for the state of consumer groups. Its one writer names the position of each append, so the log
+/// itself shows a repetition.
+const MAX_RECENT_OF_STATE: usize = 1_024;
 
 /// The ids of the newest appends, to recognize a repetition.
-#[derive(Default)]
 pub(crate) struct Recent {
     by_id: BTreeMap<AppendId, (EntryId, Head)>,
     order: VecDeque<(u64, AppendId)>,
     since: UnixMillis,
+    capacity: usize,
 }
 
 impl Recent {
-    /// Knows appends from a time on.
-    pub(crate) fn starting(since: UnixMillis) -> Self {
-        Self { since, ..Self::default() }
+    /// Knows the appends to a log from a time on.
+    pub(crate) fn starting(log: &str, since: UnixMillis) -> Self {
+        let capacity = if log.starts_with(STATE_PREFIX) { MAX_RECENT_OF_STATE } else { MAX_RECENT };
+        Self { by_id: BTreeMap::new(), order: VecDeque::new(), since, capacity }
     }
 
     pub(crate) fn add(&mut self, entry: EntryId, head: Head) {
@@ -32,7 +37,7 @@ impl Recent {
         }
         self.by_id.insert(head.id, (entry, head));
         self.order.push_back((entry.index, head.id));
-        if self.order.len() > MAX_RECENT
+        if self.order.len() > self.capacity
             && let Some((index, old)) = self.order.pop_front()
             // The id may have been used again after its window.
             && self.get(&old).is_some_and(|(entry, _)| entry.index == index)
@@ -62,5 +67,25 @@ impl Recent {
         while let Some((_, id)) = self.order.pop_back_if(|(index, _)| *index >= from) {
             self.by_id.remove(&id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consumers::state_log;
+
+    #[test]
+    fn the_state_of_groups_remembers_fewer_ids_than_other_logs() {
+        let remembered = |log: &str| {
+            let mut recent = Recent::starting(log, UnixMillis::default());
+            for index in 1..=2_000 {
+                let head = Head { id: u128::from(index).to_be_bytes(), ..Head::default() };
+                recent.add(EntryId { term: 1, index }, head);
+            }
+            recent.by_id.len()
+        };
+        assert_eq!(remembered("orders"), 2_000);
+        assert_eq!(remembered(&state_log("0f")), MAX_RECENT_OF_STATE);
     }
 }

@@ -13,7 +13,7 @@ use data_encoding::BASE64;
 use net_log::{Completion, EntryId, Log, LogEntry, LogError, RecordKind, StoredVote, Until};
 use net_node::wall_clock;
 use net_replica::{Epoch, Members};
-use net_types::lock_for_disk;
+use net_types::{UnixMillis, lock_for_disk};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
@@ -113,7 +113,7 @@ impl Disk {
             news,
             until,
             tip,
-            recent: Recent::default(),
+            recent: Recent::starting(&manifest.name, UnixMillis::default()),
             quota,
             failure: None,
             direct: None,
@@ -128,7 +128,7 @@ impl Disk {
         if from > 0
             && let Some(entry) = disk.log.read(from..end, 0)?.first()
         {
-            disk.recent = Recent::starting(head_of(entry)?.time);
+            disk.recent = Recent::starting(&disk.manifest.name, head_of(entry)?.time);
         }
         while from < end {
             for entry in disk.log.read(from..end, 1 << 20)? {

@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use net_types::{lock, lock_for_disk};
@@ -29,8 +29,9 @@ use crate::{BlobHash, decompress};
 const LOCKS: usize = 256;
 /// Entries that one step of a sweep reads.
 const PAGE: usize = 1_024;
-/// A piece's renewal is written at most once in ten minutes, so that readers cannot fill the disk.
-const RENEWAL_NS: u64 = 600_000_000_000;
+/// A piece's renewal is written at most once in this time, or in a shorter retention. So readers cannot fill
+/// the disk.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 
 record! {
     /// The value of a piece.
@@ -59,6 +60,8 @@ pub(crate) struct Pieces {
     locks: Vec<Mutex<()>>,
     /// The time of the last renewal that was not written, Unix nanoseconds.
     unwritten_ns: AtomicU64,
+    /// Time between two written renewals. A collection keeps pieces up to so much longer than it was asked to.
+    renewal_ns: u64,
     /// While a collection runs: the pieces of blobs that were recorded since it began.
     pinned: Mutex<Option<HashSet<BlobHash>>>,
 }
@@ -115,9 +118,16 @@ fn space_of(entry: &Entry) -> io::Result<Space> {
 }
 
 impl Pieces {
-    pub(crate) fn new(segments: Arc<Segments>) -> Self {
+    pub(crate) fn new(segments: Arc<Segments>, retention: Duration) -> Self {
+        let renewal_ns = RENEWAL_INTERVAL.min(retention).as_nanos() as u64;
         let locks = (0..LOCKS).map(|_| Mutex::default()).collect();
-        Self { segments, locks, unwritten_ns: AtomicU64::new(0), pinned: Mutex::default() }
+        Self {
+            segments,
+            locks,
+            unwritten_ns: AtomicU64::new(0),
+            renewal_ns,
+            pinned: Mutex::default(),
+        }
     }
 
     /// Has a piece, or the record of its blob, alone.
@@ -167,7 +177,7 @@ impl Pieces {
         let Some(entry) = self.segments.get(&key(PIECE, hash))? else { return Ok(()) };
         let (last_ns, state) = self.age(hash, &entry)?;
         let renewed_ns = unix_ns(SystemTime::now());
-        if renewed_ns.saturating_sub(last_ns) < RENEWAL_NS {
+        if renewed_ns.saturating_sub(last_ns) < self.renewal_ns {
             self.unwritten_ns.store(renewed_ns, Ordering::Relaxed);
         } else {
             // A full disk must answer readers. An upload fails at its end if the piece is gone by then.
@@ -288,7 +298,7 @@ impl Pieces {
         let (last_ns, _) = self.age(hash, &entry)?;
         // The last unwritten renewal may have been of this piece.
         let unwritten_ns = self.unwritten_ns.load(Ordering::Relaxed);
-        if last_ns.max(unwritten_ns.min(last_ns.saturating_add(RENEWAL_NS))) > limit_ns {
+        if last_ns.max(unwritten_ns.min(last_ns.saturating_add(self.renewal_ns))) > limit_ns {
             return Ok(None);
         }
         if !is_dry {

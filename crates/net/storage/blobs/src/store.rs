@@ -103,7 +103,7 @@ impl Store {
                 segments.totals(|all| all.quota_bytes.clone()),
                 disk_quotas.clone().unwrap_or_default(),
             ),
-            pieces: Pieces::new(segments.clone()),
+            pieces: Pieces::new(segments.clone(), options.retention),
             scrub: scrub::control(&segments),
             segments,
             own,

@@ -159,8 +159,13 @@ fn pool_threads() -> usize {
     std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1).max(2)
 }
 
+/// Time after which an idle thread for blocking work ends. Tokio wakes these threads in turn, so with its ten
+/// seconds a light load keeps all threads of the largest burst. Each holds 2 to 3 MiB of freed memory.
+const IDLE_THREAD_LIFE: Duration = Duration::from_millis(100);
+
 fn runtime(builder: &mut Builder) -> Option<Runtime> {
-    builder.enable_all().build().inspect_err(|error| tracing::error!("cannot start: {error}")).ok()
+    builder.enable_all().thread_keep_alive(IDLE_THREAD_LIFE);
+    builder.build().inspect_err(|error| tracing::error!("cannot start: {error}")).ok()
 }
 
 /// Says why the program's work failed, if it did.

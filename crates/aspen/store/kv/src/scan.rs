@@ -22,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::layout::{Damaged, ItemMeta, escape, history_end, split_history_key, unescape};
 use crate::limits::MAX_SCAN_PAGE_BYTES;
 use crate::page_token::{Token, TokenScope};
+use crate::versions::SECRETS;
 use crate::{
     Fault, FaultRows, HistoryKind, ReadError, ReadTables, Rows, StateError, TableId, View,
 };
@@ -106,6 +107,8 @@ impl Page {
             Projection::Keys => &[],
             Projection::Count => return Ok(()),
             Projection::Hash => {
+                // The history lacks the values of secrets, so a later write would change the hash.
+                let value = if key.starts_with(SECRETS) { &[] } else { value };
                 let mut row = Vec::new();
                 meta.encode_row(&[], &mut row);
                 let seed = xxh3_64_with_seed(&row, xxh3_64_with_seed(&key, 0));
@@ -173,7 +176,7 @@ impl<T: ReadTables> View<'_, T> {
         Ok(CountResult { count: page.found as u64, continuation_token, revision })
     }
 
-    /// One page of a hash.
+    /// One page of a hash. All members get the same hash for a revision, whenever they compute it.
     pub fn hash(&self, request: &HashKeys) -> Result<HashResult, ReadError<T::Error>> {
         let mut page = Page::new(Projection::Hash, MAX_SCAN_LIMIT as usize);
         let revision = self.readable_range(request.revision, &request.range)?;

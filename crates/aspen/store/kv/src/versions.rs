@@ -24,7 +24,7 @@ use crate::{Fault, HistoryKind, Rows, StateError, TableId, WriteTables};
 
 /// The history has old versions of these keys with an empty value, so that a secret which was destroyed is in
 /// no later snapshot or backup.
-const SECRETS: &[u8] = b"__secrets:";
+pub(crate) const SECRETS: &[u8] = b"__secrets:";
 
 /// A live row.
 pub(crate) struct LiveRow {

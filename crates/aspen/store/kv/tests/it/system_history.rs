@@ -1,6 +1,6 @@
 //! The two histories have separate limits.
 
-use aspen_api::kv::{Lifetime, ReadChanges, ReadKey, ScanKeys, WriteOperation};
+use aspen_api::kv::{HashKeys, Lifetime, ReadChanges, ReadKey, ScanKeys, WriteOperation};
 use aspen_api::{ApiError, KeyRange, Revision};
 use aspen_kv::limits::{HELD_HISTORY_FACTOR, SYSTEM_HISTORY_AGE};
 use aspen_kv::{HistoryPolicy, Holds, maintenance, may_be_due};
@@ -127,4 +127,14 @@ fn a_page_of_changes_has_both_parts_of_a_revision() {
     let read = ReadChanges { limit: Some(1), ..ReadChanges::since(KeyRange::ALL, Revision(2)) };
     let page = store.view().changes(&read).unwrap();
     assert_eq!((page.changes.len(), page.up_to), (2, Revision(2)));
+}
+
+#[test]
+fn a_revision_keeps_its_hash_when_a_secret_is_replaced() {
+    let mut store = Store::default();
+    let revision = Some(Revision(store.set("__secrets:password", "old")));
+    let request = HashKeys { range: KeyRange::ALL, after: None, revision };
+    let before = store.view().hash(&request).unwrap();
+    store.set("__secrets:password", "new");
+    assert_eq!(store.view().hash(&request).unwrap().hash, before.hash);
 }

@@ -146,8 +146,8 @@ impl<K, V> Table<K, V> {
         }
     }
 
-    /// Declares that earlier versions stored another type. The table reads both, and writes the new one once the
-    /// upgrade is finished. The keys stay.
+    /// Declares that earlier versions stored another type. The table reads both, and writes the new one once
+    /// the upgrade is finished. The keys stay.
     ///
     /// Write such rows only through `Site::store`, and compare their revisions, not their bytes. Raw rows may
     /// begin with any bytes, so they cannot be migrated: declare a second table.

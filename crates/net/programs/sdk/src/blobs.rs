@@ -12,6 +12,9 @@ use tokio::time::Instant;
 use crate::calls::PROVIDER_TIME;
 use crate::{BlobAccess, Error, ErrorKind, Node, Use, operations, record};
 
+/// Nodes that are tried for one operation.
+const ATTEMPTS: u32 = 3;
+
 /// A file or folder that nodes store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blob {
@@ -101,23 +104,43 @@ impl Node {
 }
 
 impl OpenBlobs {
-    async fn get(&self, blob: &str) -> Result<Bytes, Error> {
-        let mut data = Vec::new();
-        self.0.blobs(Use::Read).await?.get(hash(blob)?, &mut data).await?;
-        Ok(data.into())
+    /// Does work, again through another node if its node is lost meanwhile, such as during an upgrade.
+    async fn with<T, Work: Future<Output = Result<T, BlobError>>>(
+        &self,
+        purpose: Use,
+        work: impl Fn(Blobs) -> Work,
+    ) -> Result<T, Error> {
+        let mut attempts = 1;
+        loop {
+            let blobs = self.0.blobs(purpose).await?;
+            match work(Blobs::clone(&blobs)).await {
+                Err(BlobError::Unreachable(_)) if attempts < ATTEMPTS => attempts += 1,
+                done => return Ok(done?),
+            }
+        }
     }
 
-    async fn put_file(
-        &self,
-        name: &str,
-        path: &str,
-        copies: Option<usize>,
-    ) -> Result<String, Error> {
-        let blobs = self.0.blobs(Use::Append).await?;
-        let file = std::fs::File::open(path).map_err(|error| {
-            Error::new(ErrorKind::InvalidArgument, format!("cannot read {path}: {error}"))
-        })?;
-        let stored = blobs.put(file, &options(name, copies)).await?;
+    async fn get(&self, blob: BlobHash) -> Result<Bytes, Error> {
+        let get = |blobs: Blobs| async move {
+            let mut data = Vec::new();
+            blobs.get(blob, &mut data).await.map(|_| data.into())
+        };
+        self.with(Use::Read, get).await
+    }
+
+    async fn put_file(&self, path: &str, options: &KeepOptions) -> Result<String, Error> {
+        let put = |blobs: Blobs| async move {
+            let file = std::fs::File::open(path)
+                .map_err(|error| BlobError::Invalid(format!("cannot read {path}: {error}")))?;
+            blobs.put(file, options).await
+        };
+        // A second attempt would store only the rest of a pipe.
+        let stored = if Path::new(path).is_file() {
+            self.with(Use::Append, put).await?
+        } else {
+            let blobs = self.0.blobs(Use::Append).await?;
+            put(Blobs::clone(&blobs)).await?
+        };
         Ok(stored.hash.to_string())
     }
 }
@@ -125,30 +148,37 @@ impl OpenBlobs {
 operations! {
     "Blobs": OpenBlobs as blobs {
         put(name: String, data: Bytes, replicas: Option<usize>) => {
-            let options = options(&name, replicas);
-            Ok(blobs.0.blobs(Use::Append).await?.put(Cursor::new(data), &options).await?.hash.to_string())
+            let options = &options(&name, replicas);
+            let data = &data;
+            let put = |it: Blobs| async move { it.put(Cursor::new(data.clone()), options).await };
+            Ok(blobs.with(Use::Append, put).await?.hash.to_string())
         };
         put_file(name: String, path: String, replicas: Option<usize>) => {
-            blobs.put_file(&name, &path, replicas).await
+            blobs.put_file(&path, &options(&name, replicas)).await
         };
         put_folder(name: String, path: String, replicas: Option<usize>) => {
-            let options = options(&name, replicas);
-            let sent = blobs.0.blobs(Use::Append).await?.put_folder(Path::new(&path), Some(&options)).await?;
-            Ok(sent.hash.to_string())
+            let options = &options(&name, replicas);
+            let path = Path::new(&path);
+            let put = |it: Blobs| async move { it.put_folder(path, Some(options)).await };
+            Ok(blobs.with(Use::Append, put).await?.hash.to_string())
         };
-        get(hash: String) => blobs.get(&hash).await;
+        get(hash: String) => blobs.get(self::hash(&hash)?).await;
         get_file(hash: String, path: String) => {
-            Ok(blobs.0.blobs(Use::Read).await?.get_file(self::hash(&hash)?, Path::new(&path)).await?)
+            let hash = self::hash(&hash)?;
+            let path = Path::new(&path);
+            blobs.with(Use::Read, |it| async move { it.get_file(hash, path).await }).await
         };
         get_folder(hash: String, path: String) => {
             let hash = self::hash(&hash)?;
-            Ok(blobs.0.blobs(Use::Read).await?.get_folder(hash, Path::new(&path), false).await?.0)
+            let path = Path::new(&path);
+            Ok(blobs.with(Use::Read, |it| async move { it.get_folder(hash, path, false).await }).await?.0)
         };
         info(hash: String) => {
-            Ok(blobs.0.blobs(Use::Read).await?.info(self::hash(&hash)?).await?.map(Blob::from))
+            let hash = self::hash(&hash)?;
+            Ok(blobs.with(Use::Read, |it| async move { it.info(hash).await }).await?.map(Blob::from))
         };
         list() => {
-            let (found, _) = blobs.0.blobs(Use::Remove).await?.list().await?;
+            let (found, _) = blobs.with(Use::Remove, |it| async move { it.list().await }).await?;
             Ok(found.into_iter().map(Blob::from).collect::<Vec<_>>())
         };
         release(hash: String, name: Option<String>) => {

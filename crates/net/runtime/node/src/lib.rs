@@ -93,7 +93,7 @@ pub use net_mesh_core::{
 };
 pub use net_rpc::{
     CallOptions, Codec, HandlerFuture, RpcContext, RpcError, RpcFailure, RpcHandler, RpcReply,
-    ServiceName, ServiceNameError, Shape, Status, TraceContext,
+    STOPPING, ServiceName, ServiceNameError, Shape, Status, TraceContext,
 };
 pub use net_types::{EntityId, NodeId, PeerAddr, SubnetPath, Visibility};
 pub use net_wire::envelope::{

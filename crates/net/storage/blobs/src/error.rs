@@ -1,7 +1,7 @@
 //! Errors of blob operations. Nodes send these errors to each other.
 
 use net_disk::OverQuota;
-use net_node::{RpcError, Status};
+use net_node::{RpcError, STOPPING, Status};
 use net_types::{Exit, Failure, QuotaExceeded};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -77,6 +77,9 @@ impl From<RpcError> for BlobError {
         match error {
             RpcError::ServerError { status: Status::NOT_FOUND, .. } => {
                 Self::Invalid("the node does not store blobs".to_owned())
+            }
+            RpcError::ServerError { ref kind, .. } if kind == STOPPING => {
+                Self::Unreachable(error.explanation())
             }
             RpcError::Timeout
             | RpcError::NoRoute(_)

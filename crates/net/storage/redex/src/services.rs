@@ -112,26 +112,43 @@ where
     })
 }
 
+fn check_append(guard: &Guard, caller: NodeId, append: &Append) -> LogsResult<()> {
+    if !append.is_routed {
+        guard.check_replica(caller)
+    } else if append.is_import {
+        // Imports choose their times, and pass the quotas of teams.
+        guard.check(caller, Intent::Store)?;
+        guard.logs.check_client("append to", &append.log_id)
+    } else if append.events.is_empty() {
+        // Readers ask for the end of a log without events.
+        let may_read = guard.check_id(caller, &append.log_id, Use::Read);
+        may_read.or_else(|_| guard.check_id(caller, &append.log_id, Use::Append))
+    } else {
+        guard.check_id(caller, &append.log_id, Use::Append)?;
+        guard.logs.check_client("append to", &append.log_id)
+    }
+}
+
+/// Checks an append. A node that has just started may not know the log's id yet, so it looks the name up first.
+async fn admit_append(parts: &Parts, caller: NodeId, append: &Append) -> LogsResult<()> {
+    let Err(refusal) = check_append(&parts.guard, caller, append) else { return Ok(()) };
+    let may = |wanted| parts.guard.check_log(caller, &append.log, wanted).is_ok();
+    if !(append.is_routed && (may(Use::Append) || append.events.is_empty() && may(Use::Read))) {
+        return Err(refusal);
+    }
+    parts.logs().resolve(&append.log).await?;
+    check_append(&parts.guard, caller, append)
+}
+
 /// What a node does for those that use logs, with the whole mesh.
 fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
-    let append = |guard: &Guard, caller, append: &Append| {
-        if !append.is_routed {
-            guard.check_replica(caller)
-        } else if append.is_import {
-            // Imports choose their times, and pass the quotas of teams.
-            guard.check(caller, Intent::Store)?;
-            guard.logs.check_client("append to", &append.log_id)
-        } else if append.events.is_empty() {
-            // Readers ask for the end of a log without events.
-            let may_read = guard.check_id(caller, &append.log_id, Use::Read);
-            may_read.or_else(|_| guard.check_id(caller, &append.log_id, Use::Append))
-        } else {
-            guard.check_id(caller, &append.log_id, Use::Append)?;
-            guard.logs.check_client("append to", &append.log_id)
-        }
-    };
-    let service =
-        on(service, parts, "append", append, async |parts, caller, mut append: Append| {
+    let service = on(
+        service,
+        parts,
+        "append",
+        |_, _, _| Ok(()),
+        async |parts, caller, mut append: Append| {
+            admit_append(&parts, caller, &append).await?;
             if let Some(stamp) = &parts.guard.entry_stamp
                 && append.is_routed
                 && parts.guard.is_client(caller)
@@ -139,7 +156,8 @@ fn for_users(service: Service, parts: &Arc<Parts>) -> Service {
                 parts.logs().stamp(caller, &mut append, stamp).await?;
             }
             gateway::append(&parts.store, parts.logs(), append).await
-        });
+        },
+    );
     let command = |guard: &Guard, caller, command: &Command| match command {
         Command::Create { log, .. } => guard.check(caller, Intent::Log(Use::Append, log)),
         Command::Remove { log }

@@ -27,9 +27,9 @@ pub(crate) struct FirstNode {
 pub(crate) enum UpgradeCommand {
     /// Turn on the features of the new version, and close the way back.
     ///
-    /// First install the new version on one machine after the other, and restart it. Until you finish, the cluster
-    /// stores its data in the old formats, so each machine can go back to the old version. Afterwards, the old
-    /// version can only restore a backup from before.
+    /// First install the new version on one machine after the other, and restart it. Until you finish, the
+    /// cluster stores its data in the old formats, so each machine can go back to the old version. Afterwards,
+    /// the old version can only restore a backup from before.
     #[command(after_help = "Example:\n  aspen cluster status\n  aspen cluster upgrade finish")]
     Finish,
 }

@@ -17,6 +17,7 @@ mod releases;
 mod revocation;
 mod theft;
 mod upgrade;
+mod upgrade_sdk;
 
 use std::time::{Duration, Instant};
 

@@ -3,16 +3,13 @@
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::SeqCst;
-use std::time::{Duration, Instant};
 
-use aspen_api::{ApiError, ErrorCode, KeyValueStore, Kind, Needs, family, request};
+use aspen_api::{ApiError, ErrorCode, Kind, Needs, family, request};
 use aspen_client::{Client, ClientOptions};
 use tempfile::TempDir;
 
 use super::cluster::{Cluster, NODES, Shells};
-use super::harness::{Drill, StopOnDrop, take_turn};
+use super::harness::Drill;
 use super::retry;
 use crate::cli::program;
 use crate::installed::installed;
@@ -30,7 +27,7 @@ request! {
     needs: |_| Needs::Admin("test an upgrade");
 }
 
-const NEXT: &str = "next-version/aspen";
+pub(super) const NEXT: &str = "next-version/aspen";
 
 /// The values of that field: the stored row has the old layout, or the new one.
 const CONVERTED: u8 = 1;
@@ -42,29 +39,10 @@ fn client(cluster: &Cluster) -> Client {
     Client::connect(&ticket(&cluster.data(1)), options).unwrap()
 }
 
-fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Runtime::new().unwrap().block_on(work)
-}
-
 fn cursor_origin(cluster: &Cluster) -> Result<u8, ApiError> {
-    block_on(async { client(cluster).send(GetCursorOrigin { name: "probe".into() }).await })
-}
-
-/// Writes and reads with one client of the SDK. No request may fail. Returns the longest write.
-async fn keep_writing(cluster: &Cluster, stop: &AtomicBool) -> (u64, Duration) {
-    let client = client(cluster);
-    let mut longest = Duration::ZERO;
-    let mut count = 0_u64;
-    while !stop.load(SeqCst) {
-        count += 1;
-        let begun = Instant::now();
-        client.set("steady".parse().unwrap(), count.to_string()).await.unwrap();
-        longest = longest.max(begun.elapsed());
-        let read = client.get("steady".parse().unwrap()).await.unwrap();
-        assert_eq!(read.item.unwrap().value, count.to_string());
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    (count, longest)
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(async { client(cluster).send(GetCursorOrigin { name: "probe".into() }).await })
 }
 
 /// Makes a program the one that a node starts next, as the installation of a package does.
@@ -74,7 +52,7 @@ fn install(link: &Path, program: &Path) {
 }
 
 /// Three nodes from `init`, each of which starts the program that is installed for it.
-fn form(folder: &TempDir, flags: Vec<String>) -> Cluster {
+pub(super) fn form(folder: &TempDir, flags: Vec<String>) -> Cluster {
     let link = |id| folder.path().join(format!("{id}.program"));
     NODES.into_iter().for_each(|id| install(&link(id), program()));
     let nodes = NODES.map(|id| (id, format!("exec {} \"$@\"", link(id).display()))).into();
@@ -82,7 +60,7 @@ fn form(folder: &TempDir, flags: Vec<String>) -> Cluster {
 }
 
 /// Restarts a node with a program, as the guide says.
-fn restart_with(cluster: &Cluster, id: u64, program: &Path) {
+pub(super) fn restart_with(cluster: &Cluster, id: u64, program: &Path) {
     install(&cluster.data(id).with_extension("program"), program);
     cluster.admin(&format!("cluster health --without {id}"));
     cluster.stop(id);
@@ -140,30 +118,4 @@ fn a_cluster_is_upgraded_taken_back_and_upgraded_for_good() {
         other => Err(format!("{other:?}")),
     });
     drill.check();
-}
-
-/// No probes run here: they overload a small machine, and its nodes then miss heartbeats.
-#[test]
-#[ignore = "cargo xtask test upgrade"]
-fn no_request_of_the_sdk_fails_during_an_upgrade() {
-    let _guard = take_turn();
-    let folder = TempDir::new().unwrap();
-    let cluster = form(&folder, Vec::new());
-    let next = installed(NEXT);
-    let stop = AtomicBool::new(false);
-    let (count, longest) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| block_on(keep_writing(&cluster, &stop)));
-        let stopper = StopOnDrop(&stop);
-        for program in [&next, program(), &next] {
-            for id in NODES {
-                // The restart of a leader is the hardest.
-                cluster.make_leader(id);
-                restart_with(&cluster, id, program);
-            }
-        }
-        assert_eq!(cluster.admin("cluster upgrade finish")["has_changed"], true);
-        drop(stopper);
-        writer.join().unwrap()
-    });
-    println!("{count} writes and reads, and none failed; the longest write took {longest:?}");
 }

@@ -85,7 +85,7 @@ async fn scenario_20_a_large_transfer_survives_the_loss_of_each_tenth_packet() {
 }
 
 #[tokio::test]
-#[ignore = "cargo xtask test soak"]
+#[ignore = "cargo xtask test endurance"]
 async fn scenario_20_both_ends_give_up_a_stream_whose_path_is_gone() {
     let sender = node(1, "mesh");
     let receiver = node(2, "mesh");

@@ -130,7 +130,7 @@ async fn scenario_17_the_loser_of_a_hedge_sees_its_cancellation() {
 }
 
 #[tokio::test]
-#[ignore = "cargo xtask test soak"]
+#[ignore = "cargo xtask test endurance"]
 async fn scenario_17_an_idle_server_stays_found_for_longer_than_an_announcement_lasts() {
     let [server, caller] = mesh().await;
     let _served = serve(&server, "who", Callers::ALL);

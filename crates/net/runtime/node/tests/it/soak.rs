@@ -46,7 +46,7 @@ async fn call(node: MeshNode, peer: NodeId, number: u64) -> u64 {
 }
 
 #[tokio::test]
-#[ignore = "cargo xtask test soak"]
+#[ignore = "cargo xtask test endurance"]
 async fn five_minutes_of_calls_leave_the_memory_of_two_processes_as_it_was() {
     let (other, addr) = start();
     let a = node(1, "mesh");

@@ -93,7 +93,7 @@ async fn a_process_that_is_stopped_for_a_second_answers_afterwards() {
 }
 
 #[tokio::test]
-#[ignore = "cargo xtask test soak"]
+#[ignore = "cargo xtask test endurance"]
 async fn a_process_that_is_stopped_for_ten_seconds_answers_afterwards() {
     stop_for(Duration::from_secs(10)).await;
 }

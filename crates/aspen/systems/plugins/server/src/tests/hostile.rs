@@ -112,7 +112,7 @@ fn memory() -> u64 {
 
 /// A million calls, of which every thousandth fails. Takes minutes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo xtask test soak"]
+#[ignore = "cargo xtask test endurance"]
 async fn the_memory_of_the_node_stays_the_same() {
     let running = start(plugin(""), "unreachable").await.unwrap();
     let mut settled = 0;

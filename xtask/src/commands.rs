@@ -1,6 +1,7 @@
 //! The tools that judge beside our own rules, and the two that repair.
 
 use std::ffi::OsStr;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -39,6 +40,12 @@ fn judge(command: &mut Command, location: &str, fix: &str) -> Result<Vec<Violati
     let said =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ok(vec![Violation::new(location, said.join("\n"), fix)])
+}
+
+/// `cargo xtask soak`. The script replaces this process, so that it can still report after Ctrl-C.
+pub(crate) fn soak(root: &Path, words: &[&str]) -> Result<(), String> {
+    let error = command(root.join("crates/testing/soak/run")).args(words).exec();
+    Err(format!("cannot run the soak: {error}"))
 }
 
 /// `cargo fmt --check` over the workspace.

@@ -1,5 +1,5 @@
 //! The house rules as commands: `cargo xtask verify` reads and judges, `cargo xtask fix` writes. `cargo xtask
-//! test` runs suites of tests, and `cargo xtask package` builds packages.
+//! test` runs suites of tests, `cargo xtask soak` the soak, and `cargo xtask package` builds packages.
 //!
 //! Invariants: `verify` changes no file of the repository; every rule is a pure function over a
 //! graph or over texts, and has a test in which a planted violation is found; rules with numbers,
@@ -96,6 +96,7 @@ fn main() -> ExitCode {
         ["verify", names @ ..] => verify(names),
         ["test", words @ ..] => suites::run::main(&repo::root(), words),
         ["package", words @ ..] => package::run(&repo::root(), words),
+        ["soak", words @ ..] => commands::soak(&repo::root(), words),
         ["fix"] => commands::fix(&repo::root()),
         ["record-formats"] => Repo::load(&repo::root()).and_then(|repo| formats::record(&repo)),
         ["limits"] => Repo::load(&repo::root())
@@ -116,6 +117,8 @@ fn usage() -> String {
     let mut text = String::from(
         "usage: cargo xtask verify [STEP ..]   judge, without changing anything\n       \
          cargo xtask test --help         run suites of tests\n       \
+         cargo xtask soak --help         run a cluster under load and faults, and report what grows
+       \
          cargo xtask fix                 format, and apply what clippy suggests\n       \
          cargo xtask limits              print all limits\n       \
          cargo xtask record-formats      list the formats of a release\n       \

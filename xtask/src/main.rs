@@ -117,8 +117,7 @@ fn usage() -> String {
     let mut text = String::from(
         "usage: cargo xtask verify [STEP ..]   judge, without changing anything\n       \
          cargo xtask test --help         run suites of tests\n       \
-         cargo xtask soak --help         run a cluster under load and faults, and report what grows
-       \
+         cargo xtask soak --help         run a cluster under load and faults, and report what grows\n       \
          cargo xtask fix                 format, and apply what clippy suggests\n       \
          cargo xtask limits              print all limits\n       \
          cargo xtask record-formats      list the formats of a release\n       \

@@ -4,7 +4,7 @@ RIGHTS="read:blobs/ write:blobs/"
 # The server is a node of its own, which no drill harms. It ends when the drill deletes its folder.
 start_server() {
     setsid bash -c 'aspen start --data-dir server --http-port 0 --s3-port 0 &
-        while [ -d "$PWD/server" ] || [ $SECONDS -lt 30 ]; do sleep 1; done; kill $!' </dev/null >server.log 2>&1 &
+        while [ -d server ] || [ $SECONDS -lt 30 ]; do sleep 1; done; kill $!' </dev/null >server.log 2>&1 &
 }
 
 # Creates a key and a bucket there.
@@ -33,7 +33,8 @@ prepare() {
 
 # The server has a new port when a recorded drill continues.
 resume() {
-    [ -e resumed ] || { rm -f server.log && start_server && touch resumed; }
+    # The server of the previous drill may hold the UDP port for another moment.
+    if [ ! -e resumed ] || grep -q ' ERROR ' server.log; then rm -f server.log && start_server && touch resumed; fi
     port=$(sed -n 's/.*listening: s3=.*://p' server.log | grep .)
     sed -i "/^AWS_ENDPOINT_URL/s/[0-9]*$/$port/" credentials
     aspen secret put cold/s3 $(cat credentials)

@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net_blobs::{BlobError, BlobHash, BlobInfo, Blobs, KeepOptions};
@@ -14,6 +15,7 @@ use crate::{BlobAccess, Error, ErrorKind, Node, Use, operations, record};
 
 /// Nodes that are tried for one operation.
 const ATTEMPTS: u32 = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A file or folder that nodes store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +116,13 @@ impl OpenBlobs {
         loop {
             let blobs = self.0.blobs(purpose).await?;
             match work(Blobs::clone(&blobs)).await {
-                Err(BlobError::Unreachable(_)) if attempts < ATTEMPTS => attempts += 1,
+                // A node that restarts also lacks the service for a moment, and forgets its clients.
+                Err(BlobError::Unreachable(_) | BlobError::Invalid(_) | BlobError::Denied(_))
+                    if attempts < ATTEMPTS =>
+                {
+                    attempts += 1;
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
                 done => return Ok(done?),
             }
         }

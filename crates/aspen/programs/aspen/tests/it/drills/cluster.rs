@@ -188,6 +188,15 @@ impl Cluster {
         running.node.kill();
     }
 
+    /// Restarts one running node after the other.
+    pub(super) fn restart_each(&self) {
+        let ids: Vec<_> = self.running().keys().copied().collect();
+        for id in ids {
+            self.stop(id);
+            self.restart(id);
+        }
+    }
+
     pub(super) fn kill_all(&self) {
         self.running().clear();
     }

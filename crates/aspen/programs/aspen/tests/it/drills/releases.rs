@@ -66,6 +66,8 @@ fn continue_from(recording: &Path, start: impl FnOnce(&Cluster, &Path)) {
         start(&cluster, folder.path());
         cluster
     });
+    // The outside servers of probes run only now, and a node that has missed one asks it again only after minutes.
+    drill.cluster.restart_each();
     drill.cluster.wait_for_health("healthy");
     drill.check();
     drill.cluster.admin("cluster upgrade finish");

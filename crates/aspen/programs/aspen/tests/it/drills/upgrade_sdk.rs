@@ -3,8 +3,8 @@
 //! No probes run here: they overload a small machine, and its nodes then miss heartbeats.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use aspen_sdk::Handle;
@@ -17,6 +17,7 @@ use super::harness::{StopOnDrop, take_turn};
 use super::upgrade::{NEXT, form, restart_with};
 use crate::cli::program;
 use crate::installed::installed;
+use crate::process::until;
 
 /// The systems that the program uses, each in a loop of its own.
 const SYSTEMS: [&str; 5] = ["keys", "secrets", "queues", "logs", "files"];
@@ -48,7 +49,7 @@ async fn round(system: &str, handle: &Arc<Handle>, number: u64) -> Result<(), Er
             call("secret", vec![name()]).await?;
         }
         "queues" => {
-            drop(call_on(call("queue", vec![name()]).await?, "enqueue", vec![data()]).await?)
+            call_on(call("queue", vec![name()]).await?, "enqueue", vec![data()]).await?;
         }
         "logs" => drop(call_on(call("log", vec![name()]).await?, "append", vec![data()]).await?),
         "files" => {
@@ -61,8 +62,12 @@ async fn round(system: &str, handle: &Arc<Handle>, number: u64) -> Result<(), Er
     Ok(())
 }
 
-/// Repeats rounds, and returns their errors.
-async fn keep_using(system: &str, handle: &Arc<Handle>, stop: &AtomicBool) -> Vec<String> {
+/// Repeats rounds, counts them in `ended`, and returns their errors.
+async fn keep_using(
+    (system, ended): &(&str, AtomicU64),
+    handle: &Arc<Handle>,
+    stop: &AtomicBool,
+) -> Vec<String> {
     let mut errors = Vec::new();
     let mut longest = Duration::ZERO;
     let mut count = 0;
@@ -71,6 +76,7 @@ async fn keep_using(system: &str, handle: &Arc<Handle>, stop: &AtomicBool) -> Ve
         let begun = Instant::now();
         errors.extend(round(system, handle, count).await.err().map(|it| format!("{system}: {it}")));
         longest = longest.max(begun.elapsed());
+        ended.store(count, SeqCst);
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
     println!("{system}: {count} rounds, {} failed; the longest took {longest:?}", errors.len());
@@ -90,8 +96,9 @@ fn no_request_of_the_sdk_fails_during_an_upgrade() {
     SYSTEMS.into_iter().for_each(|system| runtime.block_on(round(system, &handle, 0)).unwrap());
     let next = installed(NEXT);
     let stop = AtomicBool::new(false);
+    let systems = SYSTEMS.map(|system| (system, AtomicU64::new(0)));
     let errors = std::thread::scope(|scope| {
-        let loops = SYSTEMS.map(|system| keep_using(system, &handle, &stop));
+        let loops = systems.each_ref().map(|system| keep_using(system, &handle, &stop));
         let user = scope.spawn(|| runtime.block_on(join_all(loops)).concat());
         let stopper = StopOnDrop(&stop);
         for program in [&next, program(), &next] {
@@ -99,6 +106,11 @@ fn no_request_of_the_sdk_fails_during_an_upgrade() {
                 // The restart of a leader is the hardest.
                 cluster.make_leader(id);
                 restart_with(&cluster, id, program);
+                // No call meets two restarts, as with an operator who types the commands.
+                for (system, ended) in &systems {
+                    let before = ended.load(SeqCst);
+                    until(system, || (ended.load(SeqCst) > before + 1).then_some(()));
+                }
             }
         }
         assert_eq!(cluster.admin("cluster upgrade finish")["has_changed"], true);

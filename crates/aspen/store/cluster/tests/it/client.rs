@@ -54,6 +54,8 @@ async fn every_request_that_is_declared_has_a_route() {
     kv::each_request(&mut declared);
     lease::each_request(&mut declared);
     cluster::each_request(&mut declared);
+    // The program answers it, since only the program knows the agents.
+    declared.0.retain(|name| *name != cluster::FinishUpgrade::NAME);
     let routes: Vec<_> = services.counts().map(|route| route.name).collect();
     let missing: Vec<_> = declared.0.iter().filter(|name| !routes.contains(name)).collect();
     assert!(missing.is_empty(), "no service answers {missing:?}");

@@ -66,7 +66,7 @@ fn continue_from(recording: &Path, start: impl FnOnce(&Cluster, &Path)) {
         start(&cluster, folder.path());
         cluster
     });
-    // The outside servers of probes run only now, and a node that has missed one asks it again only after minutes.
+    // The outside servers of probes run only now. A node that has missed one asks again only after minutes.
     drill.cluster.restart_each();
     drill.cluster.wait_for_health("healthy");
     drill.check();

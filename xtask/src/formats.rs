@@ -1,6 +1,6 @@
 //! Formats: no request, row or message of the last release changes its bytes without a new feature level.
 //!
-//! `releases/formats.txt` lists the declarations of that release, as [`declarations`] reads them. Each must
+//! `releases/formats.txt` lists the declarations of that release, without their comments. Each must
 //! still exist with the same parts. It may have gained optional fields at its end, which older programs skip.
 
 mod declarations;

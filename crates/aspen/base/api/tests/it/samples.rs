@@ -241,10 +241,6 @@ fn member_samples() -> Vec<Sample> {
             },
         ),
         Sample::of(aspen_api::cluster::AcceptClusterSize {}, Done {}),
-        Sample::of(
-            aspen_api::cluster::FinishUpgrade {},
-            aspen_api::cluster::UpgradeResult { previous: Level(2), level: Level(3) },
-        ),
         Sample::of(GetStatus { has_names: true }, StatusResult { json: "{}".into() }),
         Sample::of(
             GetVerdict { has_names: true, without: vec![MemberId(3)], is_for_good: false },
@@ -415,6 +411,8 @@ fn lease_samples() -> Vec<Sample> {
 
 /// One of every request of the core services, by number.
 pub(crate) fn samples() -> Vec<Sample> {
-    let groups = [node_samples(), store_samples(), member_samples(), lease_samples()];
+    let finished = aspen_api::cluster::UpgradeResult { previous: Level(2), level: Level(3) };
+    let upgrade = vec![Sample::of(aspen_api::cluster::FinishUpgrade {}, finished)];
+    let groups = [node_samples(), store_samples(), member_samples(), lease_samples(), upgrade];
     groups.into_iter().flatten().collect()
 }
